@@ -215,7 +215,8 @@ private struct SearchableFile {
 
     /// The code spans of the form `Type` or `Type.member`.
     var citedNames: [String] {
-        let (ticks, name) = (offsets(of: "`"), /[A-Z]\w*[a-z]\w*(\.\w+)*/)
+        let ticks = offsets(of: "`")
+        let name = /[A-Z]\w*[a-z]\w*(\.\w+)*/
         return stride(from: 1, to: ticks.count, by: 2).compactMap { index in
             let span = String(decoding: bytes[(ticks[index - 1] + 1)..<ticks[index]], as: UTF8.self)
             return span.first?.isUppercase == true && span.wholeMatch(of: name) != nil ? span : nil

@@ -147,7 +147,10 @@ struct V3AuthStoreTests {
     func rejectedCommandsKeepStateAndRevision() throws {
         var access = try secured(read: ["a"])
         let before = access
-        let (u, v, r, t) = (name("u"), name("v"), name("r"), name("t"))
+        let u = name("u")
+        let v = name("v")
+        let r = name("r")
+        let t = name("t")
         let rejected: [(V3AuthCommand, V3AuthError)] = [
             (.addUser(u, password: nil), .userExists), (.addUser([], password: nil), .userNameIsEmpty),
             (.deleteUser(v), .noSuchUser),

@@ -33,7 +33,8 @@ struct FairnessTests {
     }
 
     @Test func hostsTakeTurnsAndSoDoTheirConnections() {
-        let (loop, semaphore) = (EmbeddedEventLoop(), FairSemaphore(limit: 1))
+        let loop = EmbeddedEventLoop()
+        let semaphore = FairSemaphore(limit: 1)
         var permits: [Int: FairSemaphore.Permit] = [:]
         var granted: [Int] = []
         for (number, address) in ["a:1", "a:1", "a:1", "a:2", "gone:1", "b:1"].enumerated() {
@@ -49,7 +50,8 @@ struct FairnessTests {
     }
 
     @Test func hostThatHoldsAllPermitsDoesNotBlockAnother() {
-        let (loop, semaphore) = (EmbeddedEventLoop(), FairSemaphore(limit: 2, reserve: 2))
+        let loop = EmbeddedEventLoop()
+        let semaphore = FairSemaphore(limit: 2, reserve: 2)
         var permits = ["a:1", "a:2", "a:3", "b:1", "b:2"].map { semaphore.acquire(from: Array($0.utf8), on: loop) { _ in } }
         #expect(permits.map(\.isGranted) == [true, true, false, true, false])
         permits.remove(at: 3)

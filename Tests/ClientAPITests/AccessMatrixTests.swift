@@ -36,8 +36,12 @@ private struct Setting: Sendable {
     }
 
     func install(in replica: FakeReplica) {
-        let (root, all, ann, bob) = (BuiltIn.root, Array("all".utf8), Array("ann".utf8), Array("bob".utf8))
-        let (two, three) = (Self.hashes[0], Self.hashes[1])
+        let root = BuiltIn.root
+        let all = Array("all".utf8)
+        let ann = Array("ann".utf8)
+        let bob = Array("bob".utf8)
+        let two = Self.hashes[0]
+        let three = Self.hashes[1]
         let ranges = V3AuthStore(
             isEnabled: isV3On, revision: 9,
             users: [
@@ -86,7 +90,8 @@ private enum Audience {
 
     func callers(in setting: Setting) -> [TestCaller] {
         let all = TestCaller.allCases
-        let (v2, v3): ([TestCaller], [TestCaller]) = ([.v2User, .v2Root], [.v3User, .v3Root])
+        let v2: [TestCaller] = [.v2User, .v2Root]
+        let v3: [TestCaller] = [.v3User, .v3Root]
         switch (setting.isV2On, setting.isV3On, self) {
         case (false, false, _), (_, _, .everyone), (true, false, .v2Info): return all
         case (true, _, .v2Keys): return v2

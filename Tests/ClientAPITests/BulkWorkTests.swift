@@ -35,7 +35,10 @@ struct BulkWorkTests {
             _ = try client.receive(through: "\r\n\r\n")
             return client
         }
-        try server.onLoop { ($0.held, $0.heldBulkWork) = ([], []) }
+        try server.onLoop {
+            $0.held = []
+            $0.heldBulkWork = []
+         }
         let writer = try server.client()
         writer.send(APIServer.request("PUT", "/v2/keys/a", form: "value=secret"))
         try #require(try server.eventually { $0.held?.count == 1 })

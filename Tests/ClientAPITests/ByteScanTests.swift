@@ -40,7 +40,8 @@ struct ByteScanTests {
 
     @Test("Each byte is escaped in a long string as it is in a short one", arguments: [0, 100, 255, 256, 511, 600])
     func byteIsEscapedTheSameAtAnyOffset(offset: Int) {
-        let (before, after) = ([UInt8](repeating: 0x78, count: offset), [UInt8](repeating: 0x79, count: 600 - offset))
+        let before = [UInt8](repeating: 0x78, count: offset)
+        let after = [UInt8](repeating: 0x79, count: 600 - offset)
         func written(_ text: [UInt8]) -> [UInt8] {
             var buffer = ByteBuffer()
             buffer.writeJSONString(text)

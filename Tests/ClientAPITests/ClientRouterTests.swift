@@ -180,7 +180,9 @@ struct ClientRouterTests {
             for _ in 1...3 { replica.counters.applies[ApplyKind.v2Put.rawValue].record(nanoseconds: 250_000, succeeded: true) }
             replica.counters.lateHeartbeats = 7
             var peer = PeerRecord(id: 0xb0b)
-            (peer.isConnected, peer.disconnects, peer.bytesSent) = (true, 2, 1234)
+            peer.isConnected = true
+            peer.disconnects = 2
+            peer.bytesSent = 1234
             peer.roundTrips.record(nanoseconds: 3_000_000)
             peer.snapshots.sent = 1
             replica.peers = [peer]
@@ -227,7 +229,8 @@ struct ClientRouterTests {
     /// value. Also finds a type without a help sentence.
     private static func formatErrors(aboutMetrics page: String) -> [String] {
         var formatErrors: [String] = []
-        var (name, kind) = (Substring(), Substring())
+        var name = Substring()
+        var kind = Substring()
         var buckets: [Substring: Double] = [:]
         var described = Substring()
         for line in page.split(separator: "\n") {
@@ -236,7 +239,8 @@ struct ClientRouterTests {
                 continue
             }
             if let type = line.wholeMatch(of: /# TYPE ([a-z_]+) (counter|gauge|histogram)/) {
-                (name, kind) = (type.1, type.2)
+                name = type.1
+                kind = type.2
                 if described != name { formatErrors.append("no help: \(line)") }
                 buckets = [:]
                 continue

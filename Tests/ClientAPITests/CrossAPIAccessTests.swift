@@ -91,7 +91,8 @@ struct CrossAPIAccessTests {
             serial += 1
             return ForeignToken.make(#"{"revision":\#(revision),"username":"root","jti":"\#(serial)"}"#, secret: secret)
         }
-        let (range, padding) = (#"{"key":"YQ=="}"#, String(repeating: " ", count: 20_000))
+        let range = #"{"key":"YQ=="}"#
+        let padding = String(repeating: " ", count: 20_000)
         for body in [range, range + padding] {
             try postExpectingOK("kv/range", body, as: newToken())
             #expect(try post("kv/range", body, as: newToken(secret: "other")).contains("invalid auth token"))
@@ -184,7 +185,8 @@ struct CrossAPIAccessTests {
         try postExpectingOK("auth/user/add", #"{"name":"u","password":"pw"}"#)
         try postExpectingOK("auth/user/grant", #"{"user":"u","role":"r"}"#)
         try enableV3()
-        let (root, user) = (try logIn("root"), try logIn("u"))
+        let root = try logIn("root")
+        let user = try logIn("u")
         // More leases than one batch of lookups.
         try server.onLoop { for id in 1...100 { _ = $0.store.apply(.grant(lease: Int64(id), seconds: 600)) } }
         func isDenied(_ call: String, _ token: String) throws -> Bool {

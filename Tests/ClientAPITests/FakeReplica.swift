@@ -194,7 +194,8 @@ final class FakeReplica: ReplicaBackend {
     private func file(
         _ node: TreeNode?, at path: TreePath, _ lines: [ListedNode], _ encoder: any ListingEncoding<ByteBuffer>
     ) -> ListingFile {
-        var (encoder, body) = (encoder, ByteBuffer())
+        var encoder = encoder
+        var body = ByteBuffer()
         encoder.begin(node, at: path, into: &body)
         for line in lines { encoder.add(line, into: &body) }
         encoder.end(into: &body)

@@ -16,7 +16,8 @@ struct KeyVisibilityTests {
     private static func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
     private func visibility(_ keys: KeySelection, to user: String = "alice") -> KeyVisibility {
-        let (alice, role) = (Self.bytes("alice"), Self.bytes("role"))
+        let alice = Self.bytes("alice")
+        let role = Self.bytes("role")
         let ranges = ["/app/", "/pre"].map { KeySelection(.v3, prefix: Self.bytes($0)).range } + [KeyRange(Self.bytes("/exact"))]
         let v3 = V3AuthStore(
             isEnabled: true, revision: 9, users: [V3User(name: alice, password: [], roles: [role])],

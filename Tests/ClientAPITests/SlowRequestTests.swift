@@ -15,7 +15,8 @@ struct SlowRequestTests {
         write.add(RequestTiming(submitted: time(99), proposed: time(99), dispatched: time(120), completed: time(130)))
         var timing = RequestTiming(
             submitted: time(110), proposed: time(120), dispatched: time(170), completed: time(190))
-        (timing.fsync, timing.execution) = (30, 5)
+        timing.fsync = 30
+        timing.execution = 5
         write.add(timing)
         let send = write.send(ready: time(195), end: time(200))
         #expect([write.consensus, write.fsync, write.apply, send] == [20, 30, 20, 10])
@@ -33,7 +34,8 @@ struct SlowRequestTests {
 
     @Test("A transaction is shown as etcd shows it, without values")
     func transactionTextHasNoValues() {
-        let (key, secret) = (Array("a\n".utf8), Array("secret".utf8))
+        let key = Array("a\n".utf8)
+        let secret = Array("secret".utf8)
         let txn = Txn(
             compares: [Compare(KeyRange(key), .notEqual, .value(secret))], success: [.put(PutRequest(key: key, value: secret))],
             failure: [.range(RangeRequest(KeyRange(key, .open)))])
@@ -61,7 +63,8 @@ struct SlowRequestTests {
 
     @Test("Requests beyond the budget are counted but not logged, and a report is logged once")
     func floodIsCountedNotLogged() {
-        var (thresholds, lines) = (SlowRequestThresholds(), 0)
+        var thresholds = SlowRequestThresholds()
+        var lines = 0
         thresholds.unaryNanoseconds = 1
         let log = SlowRequestLog(thresholds) { _ in lines += 1 }
         let start = WallClock.monotonic

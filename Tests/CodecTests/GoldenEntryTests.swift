@@ -18,7 +18,11 @@ struct GoldenEntryTests {
     private var v2: [String: Command] {
         var commands = Dictionary(uniqueKeysWithValues: Command.Operation.allCases.map { ("\($0)", Command($0, TreePath("/a"))) })
         var swap = Command(.compareAndSwap, TreePath("/a/b"))
-        (swap.value, swap.previousValue, swap.previousIndex, swap.expiration, swap.ttlClockOffset) = (b, c, 300, 1 << 60, -5)
+        swap.value = b
+        swap.previousValue = c
+        swap.previousIndex = 300
+        swap.expiration = 1 << 60
+        swap.ttlClockOffset = -5
         commands["options"] = swap
         commands["create"]?.isDirectory = true
         commands["delete"]?.isRecursive = true
@@ -28,13 +32,27 @@ struct GoldenEntryTests {
 
     private var v3: [String: MVCCCommand] {
         let put = PutRequest(key: a, value: b)
-        var (leased, keepsValue, keepsLease) = (put, put, PutRequest(key: c, value: a))
-        (leased.lease, leased.wantsPrevious, keepsValue.keepsValue, keepsLease.keepsLease) = (-2, true, true, true)
+        var leased = put
+        var keepsValue = put
+        var keepsLease = PutRequest(key: c, value: a)
+        leased.lease = -2
+        leased.wantsPrevious = true
+        keepsValue.keepsValue = true
+        keepsLease.keepsLease = true
         var delete = DeleteRequest(KeyRange(a, .before(b)))
         delete.wantsPrevious = true
-        var (range, count) = (RangeRequest(KeyRange(a, .open)), RangeRequest(KeyRange(c)))
-        (range.limit, range.revision, range.order, range.target, range.isKeysOnly) = (1, 2, .descending, .modified, true)
-        (range.minModified, range.maxModified, range.minCreated, range.maxCreated, count.isCountOnly) = (3, 4, 5, 6, true)
+        var range = RangeRequest(KeyRange(a, .open))
+        var count = RangeRequest(KeyRange(c))
+        range.limit = 1
+        range.revision = 2
+        range.order = .descending
+        range.target = .modified
+        range.isKeysOnly = true
+        range.minModified = 3
+        range.maxModified = 4
+        range.minCreated = 5
+        range.maxCreated = 6
+        count.isCountOnly = true
         let compares = [
             Compare(KeyRange(a), .equal, .version(1)), Compare(KeyRange(b), .greater, .created(2)),
             Compare(KeyRange(a, .open), .less, .modified(300)), Compare(KeyRange(a), .notEqual, .lease(4)),
@@ -52,7 +70,8 @@ struct GoldenEntryTests {
     }
 
     private var membership: [String: MembershipChange] {
-        let (id, urls) = (MemberID(0xab), ["http://a:1", "https://b:2"])
+        let id = MemberID(0xab)
+        let urls = ["http://a:1", "https://b:2"]
         return [
             "add": .add(Member(id: id, name: "n", peerURLs: urls, clientURLs: ["http://c:3"], isLearner: true)),
             "remove": .remove(id), "update": .update(id, peerURLs: urls), "publish": .publish(id, name: "n", clientURLs: urls),

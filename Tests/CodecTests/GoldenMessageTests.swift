@@ -40,7 +40,10 @@ struct GoldenMessageTests {
         messages["forwarded"] = .forwarded(from: from, to: to, term: 1, number: 2)
         var health = HealthReport()
         health.hearsReceiver = false
-        (health.commit, health.logMilliseconds, health.stateMilliseconds, health.lagMilliseconds) = (1, 2, 3, 4)
+        health.commit = 1
+        health.logMilliseconds = 2
+        health.stateMilliseconds = 3
+        health.lagMilliseconds = 4
         messages["health report"] = .health(from: from, to: to, health)
         messages["denied"] = .denied(from: from, to: to, term: 1, request: 2)
         messages["lease request"] = .leaseRequest(from: from, to: to, term: 1, number: 2, lease: -3, renews: true)
@@ -51,8 +54,13 @@ struct GoldenMessageTests {
             messages["lease \(name)"] = .leaseResponse(from: from, to: to, term: 1, number: 2, result)
         }
         var digest = StateDigest(position: position)
-        (digest.revision, digest.compacted, digest.keysIndex, digest.keys) = (5, 4, 6, StateHash(high: 7, low: 8))
-        (digest.leases, digest.access, digest.members) = (9, 10, 11)
+        digest.revision = 5
+        digest.compacted = 4
+        digest.keysIndex = 6
+        digest.keys = StateHash(high: 7, low: 8)
+        digest.leases = 9
+        digest.access = 10
+        digest.members = 11
         let archive = ArchiveReport(destination: 12, isAvailable: true, receipts: [.init(timeline: 13, start: 14, end: 15)])
         for status in Golden.numbers(of: StateStatus.self).compactMap(StateStatus.init) {
             let report = StateReport(status: status, digests: [digest], isChecked: true, incarnation: 16, archives: [archive])

@@ -32,7 +32,8 @@ struct MVCCCodecTests {
 
     @Test("The released encoding never changes, and its main fields are plain text")
     func encodingMatchesGoldenBytes() {
-        let (key, value) = (Self.bytes("/registry/a"), Self.bytes("{}"))
+        let key = Self.bytes("/registry/a")
+        let value = Self.bytes("{}")
         let put = Self.encode(.operation(.put(PutRequest(key: key, value: value))))
         #expect(put.operation == 1 && put.version == 1 && put.path == key && put.value == value && put.options == [])
         // The transaction that kube-apiserver sends for each update.

@@ -49,7 +49,8 @@ final class GRPCStubServer: GRPCResponder, HTTPResponder, Sendable {
     static func run<Result: Sendable>(
         respond: @escaping @Sendable (Request, _ number: Int) -> Response, _ body: (GRPCStubServer) async throws -> Result
     ) async throws -> Result {
-        let (stub, loop) = (GRPCStubServer(respond), MultiThreadedEventLoopGroup.singleton.next())
+        let stub = GRPCStubServer(respond)
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
         let parts = try await loop.submit {
             let listener = Listener(responder: stub, limits: HTTPServerLimits(), loop: loop)
             let server = GRPCServer(responder: stub, limits: GRPCLimits(), loop: loop)

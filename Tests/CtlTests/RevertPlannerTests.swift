@@ -124,7 +124,8 @@ struct RevertPlannerTests {
         let steps = (0..<1000).map { RevertStep(key: Array("/\($0)".utf8), current: nil, target: file("1")) }
         for step in steps { batcher.add(step) }
         #expect(batcher.next(isLast: false) == nil)
-        var (attempts, written) = ([Int](), [RevertStep]())
+        var attempts = [Int]()
+        var written = [RevertStep]()
         while let batch = batcher.next(isLast: true) {
             attempts.append(batch.count)
             if batch.count > 128 { batcher.handleTooManyOperations(in: batch) } else { written += batch }

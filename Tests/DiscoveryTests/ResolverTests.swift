@@ -94,7 +94,10 @@ private final class NameServer: Sendable {
         let log: Log
         let respond: @Sendable (Query) -> [[UInt8]]
 
-        init(log: Log, respond: @escaping @Sendable (Query) -> [[UInt8]]) { (self.log, self.respond) = (log, respond) }
+        init(log: Log, respond: @escaping @Sendable (Query) -> [[UInt8]]) {
+            self.log = log
+            self.respond = respond
+         }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             let envelope = unwrapInboundIn(data)
@@ -114,7 +117,10 @@ private final class NameServer: Sendable {
         let log: Log
         let respond: @Sendable (Query) -> [[UInt8]]
 
-        init(log: Log, respond: @escaping @Sendable (Query) -> [[UInt8]]) { (self.log, self.respond) = (log, respond) }
+        init(log: Log, respond: @escaping @Sendable (Query) -> [[UInt8]]) {
+            self.log = log
+            self.respond = respond
+         }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             let query = NameServer.query(Array(unwrapInboundIn(data).readableBytesView.dropFirst(2)), isStream: true)

@@ -171,7 +171,8 @@ struct EtcdFormatTests {
             #expect(try SnapshotSummary(path).revision == count * 3)
             let database = try MVCCDatabase(path)
             #expect(database.leases.map(\.id) == [5])
-            var (keys, versions) = (try database.keys(), [Int64]())
+            var keys = try database.keys()
+            var versions = [Int64]()
             while let key = try keys.next() { versions.append(key.version) }
             #expect(versions == Array(1...Int64(count * 3)) && keys.compacted == 1)
             // Bytes 8 and 10 of a page header are the page type and the element count.

@@ -10,7 +10,8 @@ import Testing
 struct EtcdNumberTests {
     /// Writes the changes to a bbolt file, and reads back the latest revision and the keys.
     private func readBack(_ changes: [KeyValue]) throws -> (revision: Int64, keys: [KeyValue]) {
-        var (writer, bytes) = (try SnapshotWriter(), [UInt8]())
+        var writer = try SnapshotWriter()
+        var bytes = [UInt8]()
         for change in changes { bytes += try writer.add(change, isDeletion: false) }
         return try read(bytes, rest: writer.finish(leases: [], compacted: 0))
     }
@@ -19,7 +20,8 @@ struct EtcdNumberTests {
         let path = FileManager.default.temporaryDirectory.path + "/etclite-snapshot-\(UUID().uuidString)"
         defer { try? FileManager.default.removeItem(atPath: path) }
         try Data(rest.beginning + (start + rest.end).dropFirst(rest.beginning.count)).write(to: URL(fileURLWithPath: path))
-        var (keys, found) = (try MVCCDatabase(path).keys(), [KeyValue]())
+        var keys = try MVCCDatabase(path).keys()
+        var found = [KeyValue]()
         while let key = try keys.next() { found.append(key) }
         return (keys.revision, found)
     }
@@ -44,7 +46,8 @@ struct EtcdNumberTests {
     @Test
     func loggedLeaseGrantFollowsEtcdTTLLimits() throws {
         func effect(_ seconds: Int64) throws -> EntryEffect {
-            var (request, entry) = (Etcdfiles_InternalRaftRequest(), Etcdfiles_Entry())
+            var request = Etcdfiles_InternalRaftRequest()
+            var entry = Etcdfiles_Entry()
             request.leaseGrant.id = 7
             request.leaseGrant.ttl = seconds
             entry.data = try request.serializedData()

@@ -9,23 +9,30 @@ import Testing
 struct EtcdWALTests {
     private func entries(_ indexes: ClosedRange<UInt64>, term: UInt64) throws -> [Etcdfiles_Record] {
         try indexes.map { index in
-            var (entry, record) = (Etcdfiles_Entry(), Etcdfiles_Record())
-            (entry.index, entry.term) = (index, term)
-            (record.type, record.data) = (.entry, try entry.serializedData())
+            var entry = Etcdfiles_Entry()
+            var record = Etcdfiles_Record()
+            entry.index = index
+            entry.term = term
+            record.data = try entry.serializedData()
+            record.type = .entry
             return record
         }
     }
 
     private func snapshot(at index: UInt64, term: UInt64) throws -> [Etcdfiles_Record] {
-        var (mark, record) = (Etcdfiles_SnapshotMark(), Etcdfiles_Record())
-        (mark.index, mark.term) = (index, term)
-        (record.type, record.data) = (.snapshot, try mark.serializedData())
+        var mark = Etcdfiles_SnapshotMark()
+        var record = Etcdfiles_Record()
+        mark.index = index
+        mark.term = term
+        record.data = try mark.serializedData()
+        record.type = .snapshot
         return [record]
     }
 
     /// Writes the records to a WAL, and returns the entries after index 4 as `index/term`.
     private func readBack(_ records: [Etcdfiles_Record]...) throws -> [String] {
-        var (file, crc) = (Data(), CRC32C())
+        var file = Data()
+        var crc = CRC32C()
         for var record in records.joined() {
             crc.update(Array(record.data))
             record.crc = crc.value

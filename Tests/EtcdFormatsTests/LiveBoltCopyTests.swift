@@ -17,7 +17,8 @@ struct LiveBoltCopyTests {
     }
 
     private func keys(of file: BoltFile) throws(StorageError) -> [Int] {
-        var (pairs, keys) = (try file.pairs(in: "key"), [Int]())
+        var pairs = try file.pairs(in: "key")
+        var keys = [Int]()
         while let pair = try pairs.next() { keys.append(pair.key.bigEndian(at: 0) ?? -1) }
         return keys
     }

@@ -39,7 +39,8 @@ extension FuzzTarget {
         ]
     } run: { input in
         try withScratchDirectory { path in
-            let (file, directory) = (path + "/backup.db", path + "/salvaged")
+            let file = path + "/backup.db"
+            let directory = path + "/salvaged"
             try validBackup.get().write(to: file, editedBy: input)
             // With valid checksums, overwritten bytes reach the parser of pages. Without, their pages count as lost.
             if input.count.isMultiple(of: 2) { _ = etclite_page_checksum_stamp(file) }
@@ -65,7 +66,8 @@ private let validBackup = Result {
         _ = try BackupFile.make(to: path, identity: identity) { (new: StateImport) throws(StorageError) in
             for path in ["/a", "/d/b"] {
                 var command = Command(.set, TreePath(path))
-                (command.value, command.expiration) = ([UInt8](repeating: 0x76, count: path.count * 300), 1 << 62)
+                command.value = [UInt8](repeating: 0x76, count: path.count * 300)
+                command.expiration = 1 << 62
                 try new.apply(command, at: 1)
             }
             try new.apply(.grant(lease: 7, seconds: 60))

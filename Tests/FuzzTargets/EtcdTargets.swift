@@ -68,7 +68,8 @@ enum EtcdDirectory {
     }
 
     private static func database(_ packed: [UInt8]) -> [UInt8] {
-        var (file, rest) = ([UInt8](), packed.makeIterator())
+        var file = [UInt8]()
+        var rest = packed.makeIterator()
         while let byte = rest.next() { file += repeatElement(byte, count: byte == 0 ? Int(rest.next() ?? 0) + 1 : 1) }
         // The FNV-1a checksums of both meta pages.
         for start in [16, 4096 + 16] where start + 64 <= file.count {
@@ -79,7 +80,8 @@ enum EtcdDirectory {
     }
 
     private static func packed(_ file: [UInt8]) -> [UInt8] {
-        var (packed, rest) = ([UInt8](), file[...])
+        var packed = [UInt8]()
+        var rest = file[...]
         while let byte = rest.first {
             let zeros = rest.prefix(256).prefix { $0 == 0 }.count
             packed += zeros == 0 ? [byte] : [0, UInt8(zeros - 1)]
@@ -90,20 +92,25 @@ enum EtcdDirectory {
 
     private static func snapshot(_ json: [UInt8]) throws -> [UInt8] {
         if json.isEmpty { return [] }
-        var (snapshot, file, crc) = (Etcdfiles_Snapshot(), Etcdfiles_SnapshotFile(), CRC32C())
+        var snapshot = Etcdfiles_Snapshot()
+        var file = Etcdfiles_SnapshotFile()
+        var crc = CRC32C()
         snapshot.data = Data(json)
         snapshot.metadata.index = 1
         snapshot.metadata.term = 1
         let data: [UInt8] = try snapshot.serializedBytes()
         crc.update(data)
-        (file.crc, file.data) = (crc.value, Data(data))
+        file.crc = crc.value
+        file.data = Data(data)
         return try file.serializedBytes()
     }
 
     private static func log(_ records: ArraySlice<[UInt8]>) throws -> [UInt8] {
-        var (file, crc) = ([UInt8](), CRC32C())
+        var file = [UInt8]()
+        var crc = CRC32C()
         for input in records {
-            let (type, data) = (Int(input.first ?? 0), Array(input.dropFirst()))
+            let type = Int(input.first ?? 0)
+            let data = Array(input.dropFirst())
             guard type != 0 else {
                 file += data
                 continue
@@ -111,7 +118,8 @@ enum EtcdDirectory {
             var record = Etcdfiles_Record()
             record.type = Etcdfiles_Record.Kind(rawValue: type) ?? .entry
             if record.type != .crc { crc.update(data) }
-            (record.crc, record.data) = (crc.value, Data(data))
+            record.crc = crc.value
+            record.data = Data(data)
             let encoded: [UInt8] = try record.serializedBytes()
             file += UInt64(encoded.count).inLittleEndian + encoded
         }
@@ -132,14 +140,16 @@ enum EtcdDirectory {
             #"{"cluster_version_set":{"ver":"3.5.0"}}"#,
         ]
         var change = Etcdfiles_ConfChange()
-        (change.nodeID, change.context) = (1, Data(#"{"id":1,"peerURLs":["http://a:2380"],"name":"a"}"#.utf8))
+        change.nodeID = 1
+        change.context = Data(#"{"id":1,"peerURLs":["http://a:2380"],"name":"a"}"#.utf8)
         let bodies =
             try [change.serializedData()] + requests.map { try Etcdfiles_InternalRaftRequest(jsonString: $0).serializedData() }
         let entries: [[UInt8]] = try bodies.enumerated().map { position, body in
             var entry = Etcdfiles_Entry()
-            (entry.type, entry.term, entry.index, entry.data) = (
-                position == 0 ? .confChange : .normal, 1, UInt64(position + 1), body
-            )
+            entry.type = position == 0 ? .confChange : .normal
+            entry.term = 1
+            entry.index = UInt64(position + 1)
+            entry.data = body
             let encoded: [UInt8] = try entry.serializedBytes()
             return [2] + encoded
         }
@@ -154,7 +164,8 @@ enum EtcdDirectory {
 
     /// A bbolt file whose `consistent_index` is 1. Twelve changes need a branch page.
     private static func seedDatabase(changes: Int64) throws -> [UInt8] {
-        var (writer, file) = (try SnapshotWriter(), [UInt8]())
+        var writer = try SnapshotWriter()
+        var file = [UInt8]()
         for number in 1...changes {
             let value = [UInt8](repeating: 0, count: changes > 3 ? 500 : 1)
             let key = [0x60 + UInt8(number)]

@@ -13,7 +13,9 @@ struct ExampleCall: Sendable {
 
     private init(_ method: String, _ path: String?, _ type: any (SwiftProtobuf.Message & Sendable).Type, _ json: String = "{}") {
         self.method = method.contains(".") ? "/" + method : "/etcdserverpb." + method
-        (self.path, self.type, self.json) = (path, type, json)
+        self.path = path
+        self.type = type
+        self.json = json
     }
 
     func protobuf() throws -> [UInt8] { try type.init(jsonString: json).serializedBytes() }

@@ -24,7 +24,10 @@ final class FuzzedPort {
     /// A request may wait forever, for a lock for example. The client gives up after this many idle event-loop ticks.
     private static let maxIdleTicks = 5
 
-    init(_ listener: Listener, cleanUp: @escaping () -> Void) { (self.listener, self.cleanUp) = (listener, cleanUp) }
+    init(_ listener: Listener, cleanUp: @escaping () -> Void) {
+        self.listener = listener
+        self.cleanUp = cleanUp
+     }
 
     /// Sends each chunk after the server has read the previous one, and returns everything that the server sent.
     ///
@@ -46,7 +49,8 @@ final class FuzzedPort {
     private func close() {
         listener?.close()
         cleanUp?()
-        (listener, cleanUp) = (nil, nil)
+        listener = nil
+        cleanUp = nil
     }
 
     private static func sendAndReceive(_ chunks: [[UInt8]], to path: String, awaitsResponse: Bool) throws -> [UInt8] {
@@ -102,7 +106,9 @@ extension FuzzedPort {
         let api = ClientRouter(configuration: configuration, loop: loop)
         let listener = Listener(responder: api, limits: HTTPServerLimits(), loop: loop)
         let calls = GRPCServer(responder: api.grpc, limits: GRPCLimits(), loop: loop, budget: listener.budget)
-        (api.listener, api.grpc.server, listener.secondaryProtocol) = (listener, calls, calls.secondaryProtocol)
+        api.listener = listener
+        api.grpc.server = calls
+        listener.secondaryProtocol = calls.secondaryProtocol
         let replica = makeReplica()
         api.startServing(replica)
         return FuzzedPort(listener) {

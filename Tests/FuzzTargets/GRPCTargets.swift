@@ -54,14 +54,16 @@ extension FuzzTarget {
         let calls = ExampleCall.all
         let sequences = try ExampleCall.sequences.map { try $0.map { try [UInt8($0)] + calls[$0].protobuf() } }
         let watch = calls.firstIndex { $0.path == "watch" } ?? 0
-        let (progress, cancel): ([UInt8], [UInt8]) = ([0x80, 0x1a, 0], [0x80, 0x12, 2, 8, 3])
+        let progress: [UInt8] = [0x80, 0x1a, 0]
+        let cancel: [UInt8] = [0x80, 0x12, 2, 8, 3]
         let stream = try [[UInt8(watch)] + calls[watch].protobuf(), progress, cancel]
         return (sequences + [stream]).map(Records.join)
     } run: { input in
         var chunks = [HTTP2.preface + HTTP2.frame(4, 0, 0, [])]
         var stream: UInt32?
         for record in Records.split(input) {
-            let (selector, message) = (record.first ?? 0, HTTP2.message(Array(record.dropFirst())))
+            let selector = record.first ?? 0
+            let message = HTTP2.message(Array(record.dropFirst()))
             if selector >= 0x80, let stream {
                 chunks.append(HTTP2.frame(0, 0, stream, message))
                 continue
@@ -108,7 +110,8 @@ private enum HTTP2 {
     }
 
     static var serverSeeds: [[UInt8]] {
-        let (reply, trailers) = (message([1, 2, 3]), field("grpc-status", "0"))
+        let reply = message([1, 2, 3])
+        let trailers = field("grpc-status", "0")
         let first = [frame(4, 0, 0, []), frame(1, 4, 1, [0x88]), frame(0, 0, 1, reply), frame(1, 5, 1, trailers)]
         let second = [
             frame(6, 0, 0, bytes("12345678")), frame(7, 0, 0, [0, 0, 0, 3, 0, 0, 0, 0]), frame(1, 5, 3, [0x88, 0xbe]),
@@ -123,8 +126,10 @@ private enum HTTP2 {
 
     static func seeds() throws -> [[UInt8]] {
         let calls = ExampleCall.all
-        let (range, watch) = (calls[0], calls.first { $0.path == "watch" } ?? calls[0])
-        let (request, plain) = (message(try range.protobuf()), head(range.method))
+        let range = calls[0]
+        let watch = calls.first { $0.path == "watch" } ?? calls[0]
+        let request = message(try range.protobuf())
+        let plain = head(range.method)
         // The Huffman-coded authority of RFC 7541 §C.4.1.
         let authority: [UInt8] = [0x41, 0x8c, 0xf1, 0xe3, 0xc2, 0xe5, 0xf2, 0x3a, 0x6b, 0xa0, 0xab, 0x90, 0xf4, 0xff]
         let metadata = field("grpc-timeout", "600S") + field("token", "") + field("hasleader", "true") + field("te", "trailers")

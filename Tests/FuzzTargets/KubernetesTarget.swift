@@ -29,7 +29,8 @@ extension FuzzTarget {
                 if let object = KubernetesObject(value, modRevision: 1, options: .init(showsManagedFields: true)) {
                     output += [object.tree.yaml] + object.diff(from: previous ?? object)
                     output += revertPreview(from: previousValue, to: value)
-                    (previous, previousValue) = (object, value)
+                    previous = object
+                    previousValue = value
                 }
                 let text = output.joined()
                 precondition(SafeText.printable(text) == text, "the output is not safe for a terminal")

@@ -116,7 +116,8 @@ struct MemoryStores {
 
 private enum PeerSeeds {
     static let addressesFrame: UInt8 = 11
-    private static let (from, to) = (MemberID(2), MemberID(1))
+    private static let from = MemberID(2)
+    private static let to = MemberID(1)
 
     static var connections: [[[UInt8]]] {
         func text(_ text: String) -> [UInt8] { [UInt8(text.utf8.count)] + bytes(text) }
@@ -125,7 +126,8 @@ private enum PeerSeeds {
         func hello(purpose: UInt8) -> [UInt8] {
             body([1, Handshake.protocolVersion, purpose], word(9), word(2), word(1), text("3.5.0"), text("1.0.0"), [1])
         }
-        let (heartbeat, file) = (encode([raft(.heartbeat(round: 1, commit: 2))]), bytes("contents"))
+        let heartbeat = encode([raft(.heartbeat(round: 1, commit: 2))])
+        let file = bytes("contents")
         var end = ByteWriter()
         end.write(UInt64(file.count))
         end.writeVarint(checksum(file).reversed().reduce(0) { $0 << 8 | UInt64($1) })
@@ -156,9 +158,13 @@ private enum PeerSeeds {
     }
 
     private static var entries: [[EntryPayload]] {
-        let (name, range) = (bytes("root"), KeyRange(bytes("a"), .before(bytes("c"))))
+        let name = bytes("root")
+        let range = KeyRange(bytes("a"), .before(bytes("c")))
         var swap = Command(.compareAndSwap, TreePath("/d/a"))
-        (swap.value, swap.expiration, swap.previousValue, swap.previousIndex) = (name, 5, [], 1)
+        swap.value = name
+        swap.expiration = 5
+        swap.previousValue = []
+        swap.previousIndex = 1
         let keys = [Command(.set, TreePath("/d/a")), swap, Command(.createInOrder, TreePath("/d")), Command(.expire, .root)]
         var put = PutRequest(key: bytes("b"), value: name)
         put.lease = 7

@@ -18,7 +18,8 @@ package enum SampleFiles {
         let machine = try StateMachine(reader: store.reader(), maxV2Events: 10)
         let identity = Identity(member: MemberID(1), cluster: ClusterID(9), origin: "fuzz")
         let history = HistoryWriter(directory: directory.history, identity: identity)
-        (store.history, machine.isRecording) = (history, true)
+        store.history = history
+        machine.isRecording = true
         for (time, key) in zip(Int64(1)..., keys) {
             let put = MVCCCommand.operation(.put(PutRequest(key: bytes(key), value: bytes("v"))))
             for payload in [

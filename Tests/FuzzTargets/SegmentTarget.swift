@@ -30,7 +30,8 @@ extension FuzzTarget {
                 return false
             }
             for space in KeySpace.allCases {
-                let (history, keys) = (directory.history, KeySelection(space, prefix: []))
+                let history = directory.history
+                let keys = KeySelection(space, prefix: [])
                 for moment in [Moment.revision(2), .time(2)] {
                     _ = try? history.position(at: history.index(at: moment, in: space))
                 }
@@ -49,7 +50,8 @@ private let validSegment = Result {
         let machine = try StateMachine(reader: store.reader(), maxV2Events: 10)
         let history = HistoryWriter(
             directory: path, identity: Identity(member: MemberID(1), cluster: ClusterID(9), origin: "fuzz"))
-        (store.history, machine.isRecording) = (history, true)
+        store.history = history
+        machine.isRecording = true
         let put = MVCCCommand.operation(.put(PutRequest(key: bytes("a"), value: bytes("v"))))
         let payloads = [
             CommandCodec.encode(Command(.set, TreePath("/d/b")), time: 1, client: bytes("root@10.0.0.1:1"), request: 1),

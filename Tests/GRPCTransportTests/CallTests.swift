@@ -143,7 +143,8 @@ struct CallTests {
     @Test("The server ends exactly the calls whose grpc-timeout has expired")
     func serverEndsOnlyCallsPastTheirDeadline() throws {
         let client = try TestClient(startingAt: .now())
-        let (responder, loop) = (client.responder, client.channel.embeddedEventLoop)
+        let responder = client.responder
+        let loop = client.channel.embeddedEventLoop
         var bytes = TestClient.frame(1, 4, 1, TestClient.headerBlock("/t/Hold"))
         for (stream, time) in [(3, "1H"), (5, "1m"), (7, "100m")] {
             bytes += TestClient.frame(1, 4, UInt32(stream), TestClient.headerBlock("/t/Hold", [("grpc-timeout", time)]))

@@ -61,7 +61,8 @@ struct ClientTests {
         process.executableURL = URL(filePath: python)
         process.arguments = ["-c", program] + arguments
         let output = Pipe()
-        (process.standardOutput, process.standardError) = (output, output)
+        process.standardOutput = output
+        process.standardError = output
         try process.run()
         let text = String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
         process.waitUntilExit()
@@ -126,8 +127,10 @@ struct ClientTests {
         try authority.issue("server", hosts: ["localhost", "127.0.0.1"]).write(to: directory.path, as: "server")
         try authority.issue("client").write(to: directory.path, as: "client")
         var settings = TLSSettings()
-        (settings.certificateFile, settings.keyFile) = (directory.path + "/server.pem", directory.path + "/server-key.pem")
-        (settings.trustedCAFile, settings.requiresCertificate) = (directory.path + "/ca.pem", true)
+        settings.certificateFile = directory.path + "/server.pem"
+        settings.keyFile = directory.path + "/server-key.pem"
+        settings.trustedCAFile = directory.path + "/ca.pem"
+        settings.requiresCertificate = true
         let port = try TestPort(.encrypted(TLSPolicy(settings)))
         let (status, text) = try Self.run(Self.program, ["\(port.port)", directory.path])
         #expect(status == 0 && text.hasSuffix("name client\n"), "\(text)")

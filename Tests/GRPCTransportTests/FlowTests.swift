@@ -91,12 +91,14 @@ struct FlowTests {
         let client = try TestClient()
         let message = TestClient.message([UInt8](repeating: 0x61, count: 1_500_000))
         try client.send(1, 4, 1, TestClient.headerBlock("/t/Hold"))
-        var (window, offset) = (client.server.firstWindow, 0)
+        var window = client.server.firstWindow
+        var offset = 0
         while offset < message.count {
             let count = min(16_384, message.count - offset, window)
             try #require(count > 0)
             try client.send(0, 0, 1, Array(message[offset..<offset + count]))
-            (offset, window) = (offset + count, window - count)
+            offset = offset + count
+            window = window - count
             for frame in try client.frames(all: true) where frame.type == 8 && frame.stream == 1 {
                 window += frame.payload.reduce(0) { $0 << 8 | Int($1) }
             }
@@ -131,7 +133,8 @@ struct FlowTests {
     @Test("An idle client is pinged, and closed unless it acknowledges", arguments: [true, false])
     func idleClientIsClosedUnlessItAcknowledgesPing(acknowledges: Bool) throws {
         var limits = GRPCLimits()
-        (limits.keepAliveSeconds, limits.keepAliveTimeoutSeconds) = (5, 2)
+        limits.keepAliveSeconds = 5
+        limits.keepAliveTimeoutSeconds = 2
         let client = try TestClient(limits)
         func pings(after seconds: Int64) throws -> [TestFrame] {
             client.channel.embeddedEventLoop.advanceTime(by: .seconds(seconds))
@@ -190,7 +193,8 @@ struct FlowTests {
                 var bytes: [UInt8]
                 switch random.below(8) {
                 case 0:
-                    let (type, flags) = (UInt8(random.below(11)), random.pick([0, 1, 4, 5, 8, 0x2c, 255] as [UInt8]))
+                    let type = UInt8(random.below(11))
+                    let flags = random.pick([0, 1, 4, 5, 8, 0x2c, 255] as [UInt8])
                     bytes = TestClient.frame(type, flags, UInt32(random.below(8)), random.bytes(random.below(20)))
                 case 1:
                     bytes = TestClient.frame(

@@ -21,8 +21,10 @@ struct InputTests {
         var input = bytes
         return input.withUnsafeMutableBufferPointer { input in
             [UInt8](unsafeUninitializedCapacity: input.count + 100) { output, count in
-                (stream.pointee.next_in, stream.pointee.avail_in) = (input.baseAddress, UInt32(input.count))
-                (stream.pointee.next_out, stream.pointee.avail_out) = (output.baseAddress, UInt32(output.count))
+                stream.pointee.next_in = input.baseAddress
+                stream.pointee.avail_in = UInt32(input.count)
+                stream.pointee.next_out = output.baseAddress
+                stream.pointee.avail_out = UInt32(output.count)
                 deflate(stream, Z_FINISH)
                 count = Int(stream.pointee.total_out)
             }
@@ -43,7 +45,8 @@ struct InputTests {
     @Test("Compressed, empty, concatenated and plain messages of one stream arrive in order")
     func messagesArriveInOrder() throws {
         let client = try TestClient()
-        let (one, two) = (Self.gzip(Array("one".utf8)), Self.gzip(Array("two".utf8)))
+        let one = Self.gzip(Array("one".utf8))
+        let two = Self.gzip(Array("two".utf8))
         try hold(client, Self.message(one) + Self.letters(0) + Self.message(one + two) + TestClient.message(Array("plain".utf8)))
         #expect(client.responder.events == ["/t/Hold", "one", "", "onetwo", "plain", "input end"])
     }

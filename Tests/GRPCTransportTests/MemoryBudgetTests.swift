@@ -52,7 +52,8 @@ struct MemoryBudgetTests {
 
     @Test func streamBeyondItsShareIsRefusedAtItsHeaderAndAnotherConnectionIsServed() throws {
         let budget = MemoryBudget(maxBytes: 1 << 20)
-        let (greedy, other) = try (TestClient(budget: budget), TestClient(budget: budget))
+        let greedy = try TestClient(budget: budget)
+        let other = try TestClient(budget: budget)
         for stream in stride(from: UInt32(1), to: 1000, by: 2) {
             try greedy.send(1, 4, stream, TestClient.headerBlock("/t/Hold"))
         }

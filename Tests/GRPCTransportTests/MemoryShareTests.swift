@@ -34,7 +34,8 @@ struct MemoryShareTests {
         budget.hasUsers.store(true, ordering: .relaxed)
         let held = [nil, "a", "b", "c"].map { fill(use, as: $0) }
         #expect(held[0].count <= 16 && held.joined().count <= 64)
-        let (user, login) = (call(of: "honest"), call())
+        let user = call(of: "honest")
+        let login = call()
         #expect(user.reserve(use, 1 << 20) && login.reserve(use, 4000))
         for account in held.joined() + [user, login] { account.close() }
         #expect(budget.usedBytes == 0)
@@ -55,7 +56,10 @@ struct MemoryShareTests {
     }
 
     @Test func responsesAboveTheBudgetAreServedOneAtATimeAndDelayNoOther() {
-        let (first, second, third, small) = (call(of: "a"), call(of: "a"), call(of: "b"), call(of: "a"))
+        let first = call(of: "a")
+        let second = call(of: "a")
+        let third = call(of: "b")
+        let small = call(of: "a")
         var granted: [String] = []
         #expect(first.reserve(.response, 100 << 20))
         _ = second.reserve(.response, 100 << 20) { granted.append("a") }
@@ -89,7 +93,8 @@ struct MemoryShareTests {
     }
 
     @Test func onlyAStalledCallInTheWayOfAWaitingOneIsEnded() {
-        let (modest, waiting) = (call(of: "modest"), call(of: "a"))
+        let modest = call(of: "modest")
+        let waiting = call(of: "a")
         #expect(modest.reserve(.response, 1 << 20))
         let held = fill(.response, as: "a")
         #expect(!isEnded(held[0], bytesPerSecond: 0))

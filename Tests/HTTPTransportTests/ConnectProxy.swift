@@ -12,7 +12,8 @@ final class ConnectProxy: Sendable {
 
     /// - Parameter rejection: A complete response to send to every request; nil opens the requested tunnel.
     init(rejection: String? = nil) throws {
-        let (loop, lines) = (group.next(), lines)
+        let loop = group.next()
+        let lines = lines
         let channel = try ServerBootstrap(group: loop, childGroup: loop)
             .childChannelInitializer { downstream in
                 downstream.eventLoop.makeCompletedFuture {
@@ -55,8 +56,10 @@ final class ConnectProxy: Sendable {
                 result in
                 let (handler, context) = bound.value
                 guard let upstream = try? result.get() else { return context.close(promise: nil) }
-                let (downstreamEnd, upstreamEnd) = (TunnelEnd(), TunnelEnd())
-                (downstreamEnd.other, upstreamEnd.other) = (upstreamEnd, downstreamEnd)
+                let downstreamEnd = TunnelEnd()
+                let upstreamEnd = TunnelEnd()
+                downstreamEnd.other = upstreamEnd
+                upstreamEnd.other = downstreamEnd
                 do {
                     try context.pipeline.syncOperations.addHandler(downstreamEnd)
                     try upstream.pipeline.syncOperations.addHandler(upstreamEnd)

@@ -108,7 +108,8 @@ struct HTTPRejectionTests {
     @Test("The head, body and idle timeouts close the connection")
     func headBodyAndIdleTimeoutsCloseConnection() throws {
         var limits = HTTPServerLimits()
-        (limits.headTimeoutSeconds, limits.bodyTimeoutSeconds) = (1, 1)
+        limits.headTimeoutSeconds = 1
+        limits.bodyTimeoutSeconds = 1
         let server = try TestServer(limits)
         let unfinished = try ["", "GET /", "PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\n\r\na"].map { text in
             let client = try server.client()

@@ -22,7 +22,8 @@ struct LargeBodyTests {
     @Test("A large body stays unread until the previous one has its response")
     func largeBodyStaysUnreadUntilPreviousResponse() throws {
         let server = try TestServer(Self.limits)
-        let (first, second) = (try server.client(), try server.client())
+        let first = try server.client()
+        let second = try server.client()
         first.send(Self.put("/hold") + Self.body)
         #expect(try server.eventually { _, responder in responder.held.count == 1 })
         let sender = BackgroundSender(second, Self.put("/b") + Self.body)
@@ -114,7 +115,8 @@ struct LargeBodyTests {
     @Test("A stream does not keep the reservation of its request", arguments: ["GET /watch", "POST /watch"])
     func longRunningRequestGivesUpReservation(request: String) throws {
         let server = try TestServer(Self.limits)
-        let (watcher, second) = (try server.client(), try server.client())
+        let watcher = try server.client()
+        let second = try server.client()
         watcher.send("\(request) HTTP/1.1\r\nHost: x\r\nContent-Length: 150000\r\n\r\n" + Self.body)
         #expect(try server.eventually { listener, _ in listener.requestsTotal == 1 })
         second.send(Self.put("/b") + Self.body)

@@ -197,7 +197,9 @@ struct SharedPortTests {
             client.send("GET /a HTTP/1.1\r\nHost: x\r\n\r\n")
             return try client.receiveResponse().hasSuffix("get /a none 0")
         }
-        let (download, used, unused) = try (server.client(), server.client(), server.client())
+        let download = try server.client()
+        let used = try server.client()
+        let unused = try server.client()
         download.send("GET /huge HTTP/1.1\r\nHost: x\r\n\r\n")
         _ = try download.receive(through: "\r\n\r\n")
         #expect(try isServed(unused) && isServed(used))

@@ -162,7 +162,8 @@ struct TLSListenerTests {
 
     @Test func stalledHandshakeGivesWayToAWaitingOne() throws {
         var limits = HTTPServerLimits()
-        (limits.maxHandshakes, limits.handshakeTimeoutSeconds) = (2, 1_000_000)
+        limits.maxHandshakes = 2
+        limits.handshakeTimeoutSeconds = 1_000_000
         let server = try TestServer(.encrypted(files.policy("server", trustsTestCA: false)), limits)
         let clients = try (0..<3).map { _ in try server.client() }
         #expect(try server.eventually { listener, _ in listener.connectionCount == 3 })
@@ -174,7 +175,8 @@ struct TLSListenerTests {
 
     @Test func newHandshakeDoesNotWaitForAllStalledOnes() throws {
         var limits = HTTPServerLimits()
-        (limits.maxHandshakes, limits.handshakeTimeoutSeconds) = (2, 1_000_000)
+        limits.maxHandshakes = 2
+        limits.handshakeTimeoutSeconds = 1_000_000
         let server = try TestServer(limits, isEncrypted: true)
         let stalled = try (0..<100).map { _ in try RawClient(port: server.listenerPort) }
         for client in stalled { client.send([22, 3, 1, 0, 1, 1]) }
@@ -252,7 +254,8 @@ struct TLSListenerTests {
     @Test("TLS versions and cipher suites can be restricted")
     func versionsAndCipherSuitesCanBeRestricted() async throws {
         var settings = TLSSettings()
-        (settings.certificateFile, settings.keyFile) = (files.path + "/server.pem", files.path + "/server-key.pem")
+        settings.certificateFile = files.path + "/server.pem"
+        settings.keyFile = files.path + "/server-key.pem"
         settings.minimumVersion = .tls13
         let newest = try TestServer(.encrypted(TLSPolicy(settings)))
         #expect(try await get(newest, files.policy(nil)).status == 200)

@@ -23,7 +23,10 @@ final class TestCertificateFiles: Sendable {
     /// - Parameter name: The key pair to present; nil for none.
     func policy(_ name: String?, trustsTestCA: Bool = true, requiresCertificate: Bool = false) throws -> TLSPolicy {
         var settings = TLSSettings()
-        if let name { (settings.certificateFile, settings.keyFile) = ("\(path)/\(name).pem", "\(path)/\(name)-key.pem") }
+        if let name {
+            settings.certificateFile = "\(path)/\(name).pem"
+            settings.keyFile = "\(path)/\(name)-key.pem"
+         }
         if trustsTestCA { settings.trustedCAFile = path + "/ca.pem" }
         settings.requiresCertificate = requiresCertificate
         return try TLSPolicy(settings)
@@ -51,8 +54,10 @@ final class TLSTunnel: Sendable {
                         }
                     }
                     .connect(host: "127.0.0.1", port: port).flatMapThrowing { upstream in
-                        let (downstreamEnd, upstreamEnd) = (TunnelEnd(), TunnelEnd())
-                        (downstreamEnd.other, upstreamEnd.other) = (upstreamEnd, downstreamEnd)
+                        let downstreamEnd = TunnelEnd()
+                        let upstreamEnd = TunnelEnd()
+                        downstreamEnd.other = upstreamEnd
+                        upstreamEnd.other = downstreamEnd
                         try downstream.pipeline.syncOperations.addHandler(downstreamEnd)
                         try upstream.pipeline.syncOperations.addHandler(upstreamEnd)
                         // Start reading, so that the TLS handshake can proceed.

@@ -57,10 +57,12 @@ struct ModelTests {
             }
             let compare = Compare(commands.keyRange(&random), .greater, .version(Int64(random.below(2))))
             let txn = MVCC.Operation.txn(Txn(compares: [compare], success: operations, failure: operations.reversed()))
-            let (expected, cursor) = (store.read(txn), ReadCursor(txn))
+            let expected = store.read(txn)
+            let cursor = ReadCursor(txn)
             cursor.begin(at: store.readableRevisions)
             cursor.pageLimit = RangeLimit(keys: 2)
-            var (assembler, result) = (ResultAssembler(), Result<OperationResult?, MVCCError>.success(nil))
+            var assembler = ResultAssembler()
+            var result = Result<OperationResult?, MVCCError>.success(nil)
             while result == .success(nil) {
                 _ = store.apply(.operation(.put(PutRequest(key: commands.key(&random), value: [1]))))
                 result = cursor.step(store.table).map { assembler.add($0) }

@@ -152,7 +152,8 @@ struct NaiveStore {
                 case .created: order = Int(one.element.created - other.element.created)
                 case .modified: order = Int(one.element.modified - other.element.modified)
                 case .value:
-                    let (left, right) = (one.element.value, other.element.value)
+                    let left = one.element.value
+                    let right = other.element.value
                     order = left == right ? 0 : left.lexicographicallyPrecedes(right) ? -1 : 1
                 }
                 return order == 0 ? one.offset < other.offset : order * sign < 0

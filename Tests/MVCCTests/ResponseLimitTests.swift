@@ -14,8 +14,11 @@ struct ResponseLimitTests {
     }
 
     private static var reads: [Operation] {
-        var (byVersion, byValue) = (RangeRequest(all), RangeRequest(all))
-        (byVersion.target, byVersion.limit, byValue.target) = (.version, 9, .value)
+        var byVersion = RangeRequest(all)
+        var byValue = RangeRequest(all)
+        byVersion.target = .version
+        byVersion.limit = 9
+        byValue.target = .value
         let single = Operation.txn(Txn(success: Array(repeating: .range(RangeRequest(KeyRange([1]))), count: 3)))
         return [.range(RangeRequest(all)), .range(byVersion), .range(byValue), .txn(Txn(success: [single, single, single]))]
     }
@@ -25,13 +28,16 @@ struct ResponseLimitTests {
         delete.wantsPrevious = true
         let puts = (1...10).map { (key: UInt8) -> Operation in
             var put = PutRequest(key: [key], value: [])
-            (put.wantsPrevious, put.keepsValue) = (true, true)
+            put.wantsPrevious = true
+            put.keepsValue = true
             return .put(put)
         }
         for operations in Self.reads.map({ [$0, puts[0]] }) + [[.delete(delete)], puts] {
             let command = MVCCCommand.operation(.txn(Txn(success: operations)))
-            var (limited, unlimited) = (store, store)
-            let (dropped, complete) = (limited.apply(command, maxResponseBytes: 5000), unlimited.apply(command))
+            var limited = store
+            var unlimited = store
+            let dropped = limited.apply(command, maxResponseBytes: 5000)
+            let complete = unlimited.apply(command)
             #expect(dropped.outcome == .success(.responseTooLarge) && complete.outcome != dropped.outcome)
             #expect(dropped.events == complete.events && limited.table == unlimited.table && limited.current == unlimited.current)
         }

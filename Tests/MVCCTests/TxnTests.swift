@@ -83,7 +83,8 @@ struct TxnTests {
 
     @Test("Without a waiting client, ranges are skipped and the changes are the same")
     func skippingRangesDoesNotAffectWrites() {
-        var (awaited, other) = (MemoryStore(), MemoryStore())
+        var awaited = MemoryStore()
+        var other = MemoryStore()
         let txn = Operation.txn(Txn(success: [.range(KeyRange("a")), .put("a", "1"), .range(KeyRange("a")), .delete("b")]))
         let withRanges = awaited.apply(.operation(txn))
         let withoutRanges = other.apply(.operation(txn), wantsRanges: false)

@@ -54,7 +54,8 @@ struct ValueTests {
         var store = MVCCStore(table: CountingTable())
         for key in ["k1", "k2", "k3"] { _ = store.apply(.operation(.put(key, "value"))) }
         var request = RangeRequest(KeyRange(prefix: "k"))
-        (request.order, request.limit) = (.descending, 1)
+        request.order = .descending
+        request.limit = 1
         _ = try store.read(.range(request)).get()
         #expect(store.table.scannedKeys == 1)
     }
@@ -68,7 +69,8 @@ struct ValueTests {
         requests[4].minModified = 3
         requests[5].revision = 3
         for request in requests {
-            var (count, keys) = (request, request)
+            var count = request
+            var keys = request
             count.isCountOnly = true
             keys.isKeysOnly = true
             let loaded = try [request, count, keys].map { (one: RangeRequest) in try loadsValues(.range(one)) }

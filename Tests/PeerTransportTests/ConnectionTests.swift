@@ -37,7 +37,8 @@ struct ConnectionTests {
 
     @Test("A peer announces that it has free disk space again")
     func peerAnnouncesFreeDiskSpace() throws {
-        let (one, two) = (try TestMember(1), try TestMember(2))
+        let one = try TestMember(1)
+        let two = try TestMember(2)
         try two.setPeers(one)
         #expect(try two.isConnected(one))
         try two.onLoop { $0.links.broadcastDiskSpaceAvailable() }
@@ -50,7 +51,8 @@ struct ConnectionTests {
         let stopped = try TestMember(9)
         try stopped.stop()
         for announcesAtOnce in [true, false] {
-            let (one, two) = (try TestMember(1), try TestMember(2))
+            let one = try TestMember(1)
+            let two = try TestMember(2)
             try one.setPeers([(two.id, [stopped.url])])
             if announcesAtOnce {
                 try two.setPeers([(one.id, [one.url]), (two.id, [two.url])])
@@ -75,7 +77,8 @@ struct ConnectionTests {
 
     @Test("An unknown peer gets responses while it is connected, and is an ordinary peer once it is added")
     func unknownPeerGetsResponsesWhileConnected() throws {
-        let (one, two) = (try TestMember(1), try TestMember(2))
+        let one = try TestMember(1)
+        let two = try TestMember(2)
         try two.setPeers([(one.id, [one.url]), (two.id, [two.url])])
         #expect(try two.isConnected(one) && one.isConnected(two))
         let message = heartbeat(1, from: one, to: two)
@@ -100,7 +103,8 @@ struct ConnectionTests {
 
     @Test("An unknown peer that turns out to be a removed member is disconnected")
     func unknownPeerIsDisconnectedWhenRemoved() throws {
-        let (one, two) = (try TestMember(1), try TestMember(2))
+        let one = try TestMember(1)
+        let two = try TestMember(2)
         try two.setPeers([(one.id, [one.url]), (two.id, [two.url])])
         #expect(try one.isConnected(two))
         let id = two.id
@@ -114,7 +118,8 @@ struct ConnectionTests {
 
     @Test("An address too long to announce does not break the connection")
     func oversizedAddressDoesNotBreakConnection() throws {
-        let (one, two) = (try TestMember(1), try TestMember(2))
+        let one = try TestMember(1)
+        let two = try TestMember(2)
         let long = "http://" + String(repeating: "x", count: 2000) + ":1"
         try two.setPeers([(one.id, [one.url]), (two.id, [long, two.url])])
         #expect(try one.isConnected(two))

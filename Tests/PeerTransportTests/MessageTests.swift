@@ -113,7 +113,8 @@ struct MessageTests {
     func hugeMessageDoesNotDisplaceOthers() throws {
         var limits = PeerLimits()
         limits.maxQueueBytes = 8 << 20
-        let (one, two) = (try TestMember(1, limits: limits), try TestMember(2))
+        let one = try TestMember(1, limits: limits)
+        let two = try TestMember(2)
         try one.setPeers(two)
         try two.setPeers(one)
         #expect(try one.isConnected(two))

@@ -114,10 +114,12 @@ struct PeerSendQueueTests {
         settings.keyFile = directory.path + "/peer-key.pem"
         settings.trustsAnyServer = true
         let tls = try TLSPolicy(settings)
-        let (sender, receiver) = (try TestMember(1, tls: tls), try TestMember(2, security: .encrypted(tls)))
+        let sender = try TestMember(1, tls: tls)
+        let receiver = try TestMember(2, security: .encrypted(tls))
         try sender.setPeers([(two, ["https://127.0.0.1:\(receiver.port)"])])
         #expect(try sender.isConnected(receiver))
-        let (large, small) = (append(1, bytes: 2 << 20, from: one, to: two), heartbeat(5, from: one, to: two))
+        let large = append(1, bytes: 2 << 20, from: one, to: two)
+        let small = heartbeat(5, from: one, to: two)
         try sender.onLoop { state in
             state.links.send(large)
             state.links.flush()
@@ -169,7 +171,8 @@ struct ReentranceTests {
         try two.setPeers(one)
         #expect(try one.isConnected(two) && two.isConnected(one))
         let url = one.url
-        let (first, second) = (one.id, two.id)
+        let first = one.id
+        let second = two.id
         try two.onLoop { state in
             state.record.onReceived = { [links = state.links] in
                 links.send(heartbeat(1, from: second, to: first))

@@ -15,7 +15,8 @@ struct ReverseConnectionTests {
 
     /// Two members, of which the first dials `url` for the second.
     private func pair(_ url: String) throws -> (TestMember, TestMember) {
-        let (one, hidden) = (try TestMember(1), try TestMember(2, directory: directory.path, offersConnections: true))
+        let one = try TestMember(1)
+        let hidden = try TestMember(2, directory: directory.path, offersConnections: true)
         try one.onLoop { $0.record.time = 7 }
         try one.setPeers([(id, [url])])
         return (one, hidden)
@@ -81,7 +82,8 @@ struct ReverseConnectionTests {
     }
 
     @Test func workingStreamIsKeptAndSnapshotPassesAPortThatHasClosedSince() throws {
-        let (one, two) = (try TestMember(1), try TestMember(2, directory: directory.path))
+        let one = try TestMember(1)
+        let two = try TestMember(2, directory: directory.path)
         try one.setPeers(two)
         try two.setPeers(one)
         try #require(try one.isConnected(two) && two.isConnected(one))

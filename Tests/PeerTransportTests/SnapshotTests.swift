@@ -23,7 +23,8 @@ struct SnapshotTests {
     }
 
     private func send(_ path: String, from one: TestMember, to member: MemberID) throws {
-        let (header, bytes) = (header, TransferDirectory.read(path))
+        let header = header
+        let bytes = TransferDirectory.read(path)
         let source = CopySource(size: UInt64(bytes.count), read: { Array(bytes[Int($0)..<Int($0) + $1]) }, close: {})
         try send(source, header, from: one, to: member)
     }
@@ -230,7 +231,8 @@ struct SnapshotTests {
     func senderResumesAtReceiversOffset() throws {
         var limits = PeerLimits()
         limits.maxChunkBytes = 1000
-        let (one, server) = (try TestMember(1, limits: limits), try RawServer())
+        let one = try TestMember(1, limits: limits)
+        let server = try RawServer()
         try one.setPeers([(MemberID(2), [server.url])])
         let messages = try server.accept()
         try messages.replyToHandshake(as: MemberID(2))
@@ -244,7 +246,8 @@ struct SnapshotTests {
             try peer.replyToHandshake(as: MemberID(2))
             #expect(try peer.frame().first == kind.rawValue)
             peer.send(Frame.wrap(SnapshotReply.acceptance(from: UInt64(offset))))
-            var (received, frame) = ([UInt8](), try peer.frame())
+            var received = [UInt8]()
+            var frame = try peer.frame()
             while frame.first != FrameKind.snapshotEnd.rawValue {
                 if frame.first == FrameKind.snapshotChunk.rawValue { received += frame.dropFirst() }
                 frame = try peer.frame()
@@ -267,7 +270,8 @@ struct SnapshotTests {
         if isBreakNoticed { first.hangUp() }
         let second = try two.client()
         #expect(try second.performHandshake(.snapshot, as: 1, to: two)?.rejection == nil)
-        var (header, checksum) = (header, CRC32C())
+        var header = header
+        var checksum = CRC32C()
         header.bytes = 4
         second.send(Frame.wrap(.snapshotResume) { header.encode(into: &$0) })
         #expect(try second.frame() == SnapshotReply.acceptance(from: 2))

@@ -313,7 +313,8 @@ final class AccidentTests: ObjectHistory {
     }
 
     @Test func deploymentRunsOnceItHasAsManyReadyPodsAsBeforeOrAsItAsksFor() throws {
-        let (spec, status) = (#"{"replicas":3}"#, #"{"replicas":2,"readyReplicas":2}"#)
+        let spec = #"{"replicas":3}"#
+        let status = #"{"replicas":2,"readyReplicas":2}"#
         put("deployments/n/web", spec: spec, status: status)
         delete("deployments/n/web", "replicasets/n/set", "pods/n/pod")
         put("deployments/n/web", spec: spec, status: status)

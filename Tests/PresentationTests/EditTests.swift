@@ -260,7 +260,8 @@ struct EditTests {
         for name in ["web", "typo"] { put("'a':1", metadata: ",'labels':{'app':'\(name)'}") }
         store.changes.removeFirst()
         var selection = DeletionSelection()
-        (selection.namespace, selection.labels) = (namespace, LabelSelector(labels))
+        selection.namespace = namespace
+        selection.labels = LabelSelector(labels)
         #expect(log(selection).edited.count == count)
     }
 

@@ -22,7 +22,8 @@ struct LineDiffTests {
 
     @Test(arguments: [(7, 5, 30), (3, 11, 900), (9973, 2, 20_000)])
     func diffReproducesBothTexts(oldPeriod: Int, newPeriod: Int, count: Int) {
-        let (old, new) = ((0..<count).map { "\($0 % oldPeriod)" }, (0..<count + 9).map { "\($0 % newPeriod)" })
+        let old = (0..<count).map { "\($0 % oldPeriod)" }
+        let new = (0..<count + 9).map { "\($0 % newPeriod)" }
         let lines = LineDiff.unified(from: old, to: new, context: 3 * count).dropFirst()
         #expect(lines.filter { $0.first != "+" }.map { String($0.dropFirst()) } == old)
         #expect(lines.filter { $0.first != "-" }.map { String($0.dropFirst()) } == new)

@@ -25,7 +25,8 @@ class ObjectHistory {
     }
 
     func write(_ path: String, _ value: String?) {
-        let (key, revision) = (key(path), Int64(changes.count + 1))
+        let key = key(path)
+        let revision = Int64(changes.count + 1)
         let old = states[key]
         let new = value.map {
             KeyState(

@@ -34,7 +34,8 @@ struct HostileRequestTests {
         configuration.failureWait = .hours(1)
         if target == "/silence" { configuration.readTimeout = .seconds(2) }
         try await RunningProxy.run([try await member.listen()], configuration) { proxy in
-            let (attack, next) = (try proxy.send("GET", target), try proxy.send("GET", "/version"))
+            let attack = try proxy.send("GET", target)
+            let next = try proxy.send("GET", "/version")
             #expect(attack.hasPrefix("HTTP/1.1 502 ") && next.hasSuffix("ok"), "\(attack) \(next)")
         }
         try await member.close()

@@ -24,7 +24,10 @@ struct ModelLog {
         var revisions: [Result<OperationResult, MVCCError>?] = []
 
         init(_ tree: KeyTree<MemoryNodeTable>, _ store: MVCCStore<MemoryMVCCTable>) {
-            (nodes, keysIndex, revision, compacted) = (tree.table, tree.index, store.current, store.compacted)
+            nodes = tree.table
+            keysIndex = tree.index
+            revision = store.current
+            compacted = store.compacted
             revisions = readable.map { store.read($0) }
         }
 
@@ -37,8 +40,10 @@ struct ModelLog {
                 nodes.put(node, at: path)
                 return true
             }
-            (self.nodes, keysIndex) = (nodes, machine.tree.index - bump)
-            (revision, compacted) = (machine.revisions.current - Int64(bump), machine.revisions.compacted)
+            self.nodes = nodes
+            keysIndex = machine.tree.index - bump
+            revision = machine.revisions.current - Int64(bump)
+            compacted = machine.revisions.compacted
             revisions = try readable.map { try machine.read($0) }
         }
 
@@ -63,8 +68,10 @@ struct ModelLog {
     ///   - forcedAt: The index of a membership entry without a time, with which `--force-new-cluster` starts a new timeline.
     ///   - clockSteps: The seconds by which the time of day is stepped, by index.
     init(seed: UInt64 = 1, count: Int = 60, fork: Int? = nil, forcedAt: Int? = nil, clockSteps: [Int: Int] = [:]) {
-        var (tree, store) = (KeyTree(table: MemoryNodeTable(), index: 0), MVCCStore(table: MemoryMVCCTable()))
-        var (random, term) = (SeededGenerator(seed: seed), UInt64(2))
+        var tree = KeyTree(table: MemoryNodeTable(), index: 0)
+        var store = MVCCStore(table: MemoryMVCCTable())
+        var random = SeededGenerator(seed: seed)
+        var term = UInt64(2)
         let commands = RandomCommands(keys: 6, valueBytes: 300)
         states = [State(tree, store)]
         for index in 1...count {
@@ -81,7 +88,8 @@ struct ModelLog {
                 payload = ClockCodec.encode(
                     step: Int64(step) * second, ttlClockOffset: Int64(-shift) * second, time: time, request: UInt64(index))
             } else if index % 17 == 0 {
-                (payload, term) = (.empty, term + 1)
+                payload = .empty
+                term = term + 1
             } else if index % 25 == 0 || random.chance(55) {
                 let command =
                     index % 25 == 0
@@ -119,7 +127,8 @@ struct ArchivingMember {
         _ path: String, _ log: ModelLog, member: UInt64 = 1, cluster: UInt64 = 99, segmentEnds: [Int] = [15, 30, 45, 60],
         bases: [Int] = [30], crashAfter: Int? = nil, compactedUpTo: Index = 0
     ) throws {
-        (directory, self.log) = (DataDirectory(path: path), log)
+        directory = DataDirectory(path: path)
+        self.log = log
         identity = Identity(member: MemberID(member), cluster: ClusterID(cluster), origin: "new cluster")
         try FileOperations.makeDirectories(directory.history)
         for end in segmentEnds {
@@ -147,7 +156,8 @@ struct ArchivingMember {
         let store = try StateWriter(directory.stateDatabase, maxV2Events: 1000)
         let machine = try StateMachine(reader: store.reader(), maxV2Events: 1000)
         let history = HistoryWriter(directory: directory.history, identity: identity)
-        (store.history, machine.isRecording) = (history, true)
+        store.history = history
+        machine.isRecording = true
         for entry in log.entries[Int(machine.applied.index.value)..<end] {
             _ = try machine.apply(entry)
             if entry.index.value % (5 + identity.member.value) == 0 { try machine.flush(to: store) }

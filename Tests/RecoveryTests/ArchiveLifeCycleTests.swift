@@ -126,7 +126,8 @@ struct ArchiveLifeCycleTests {
     @Test func pruningKeepsTheWindowBesideAnotherPrunerAndARestore() throws {
         let archive = try CompressedArchive()
         let running = try ArchiveRestore(archive.path, to: .index(45))
-        let (short, long) = (try archive.pruning(seconds: 15), try archive.pruning(seconds: 25))
+        let short = try archive.pruning(seconds: 15)
+        let long = try archive.pruning(seconds: 25)
         #expect(short.kept?.index == 30 && long.kept?.index == 20 && archive.names.count == 35)
         try short.removeFiles()
         #expect(failure { try long.removeFiles() }.contains("another pruner") && archive.names.count == 18)
@@ -192,7 +193,8 @@ struct ArchiveLifeCycleTests {
     }
 
     @Test func corruptOrForeignBaseStopsPruning() throws {
-        let (archive, name) = (try CompressedArchive(), ArchivingMember.base(30))
+        let archive = try CompressedArchive()
+        let name = ArchivingMember.base(30)
         let forked = try ArchivingMember(archive.scratch("b"), ModelLog(fork: 20)).directory.history + name
         let corrupt = archive.scratch("a/member/history") + name
         try ArchivingMember.corrupt(table: "revisions", of: corrupt)
@@ -230,7 +232,8 @@ struct ArchiveLifeCycleTests {
 
     @Test func timelinesWithoutNamesInOneDirectoryAreNeitherPrunedNorRestored() throws {
         let archive = try CompressedArchive()
-        let (mixed, name) = (archive.scratch("mixed"), ArchivingMember.segment(1, 10, member: 2))
+        let mixed = archive.scratch("mixed")
+        let name = ArchivingMember.segment(1, 10, member: 2)
         let other = try ArchivingMember(archive.scratch("b"), ModelLog(seed: 2), member: 2, segmentEnds: [10], bases: [])
         try FileOperations.rename(archive.path, to: mixed)
         try FileOperations.copy(other.directory.history + name, to: mixed + name)

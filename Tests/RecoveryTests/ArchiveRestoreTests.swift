@@ -64,7 +64,8 @@ struct ArchiveRestoreTests {
                 )
                 .identity
         }
-        let (first, second) = (try restore("one", as: "a", to: 40), try restore("two", as: "b", to: 40))
+        let first = try restore("one", as: "a", to: 40)
+        let second = try restore("two", as: "b", to: 40)
         #expect(first.cluster == second.cluster && first.member != second.member)
         #expect(
             try DirectoryReader.storedState(DataDirectory(path: scratch("a40"))).state
@@ -109,7 +110,8 @@ struct ArchiveRestoreTests {
         _ = try ArchiveRestore(archive, bump: 100).run(as: member, into: scratch("first"))
         _ = try Backup.make(of: scratch("first"), to: scratch("backup"))
         _ = try Restore(name: nil, peerURLs: nil, token: "t", indexBump: 50).run(scratch("backup"), into: scratch("second"))
-        let (revisions, old) = (try DirectoryStatus(scratch("second")).revisions, log.states[60].revision)
+        let revisions = try DirectoryStatus(scratch("second")).revisions
+        let old = log.states[60].revision
         #expect(revisions.compacted == old + 100 && revisions.skipped == old + 101..<old + 150 && revisions.current == old + 150)
     }
 }
@@ -128,7 +130,8 @@ struct CorruptArchiveTests {
     init() throws { timeline = try ArchivingMember(scratch("a"), log).archive(to: scratch("archive")) }
 
     private func apply(_ corruption: Corruption, to name: String) throws {
-        let (file, bytes) = (timeline + name, try Files.read(timeline + name))
+        let file = timeline + name
+        let bytes = try Files.read(timeline + name)
         func replace(with log: ModelLog, cluster: UInt64 = 99) throws {
             let other = try ArchivingMember(scratch("other"), log, cluster: cluster)
             try FileOperations.rename(other.directory.history + name, to: file)
@@ -169,7 +172,8 @@ struct CorruptArchiveTests {
     func corruptSegmentStopsTheRestoreAndFailsVerification(corruption: Corruption) throws {
         try apply(corruption, to: ArchivingMember.segment(31, 45))
         let named = corruption == .missing ? "entries 31 to 45 are missing, between 2023-11-14T22:13:50" : "log-00000000000000"
-        let (text, problems) = (try restore(to: nil), try RestoreVerification(scratch("archive")).problems)
+        let text = try restore(to: nil)
+        let problems = try RestoreVerification(scratch("archive")).problems
         // The last page may belong to the key index, without which the right state is restored.
         #expect(text.contains(named) || corruption == .halfPage && text.isEmpty, "\(text)")
         #expect(problems.contains { $0.contains(named) }, "\(text) \(problems)")

@@ -14,7 +14,8 @@ struct ArchiveVoteTests {
 
     @Test(arguments: [wrongHashes, wrongCounters], [1, 2])
     func onlyTwoGoodCopiesOutvoteIt(corruption: String, goodCopies: Int) throws {
-        let (log, archive) = (ModelLog(), scratch("archive"))
+        let log = ModelLog()
+        let archive = scratch("archive")
         let timeline = try ArchivingMember(scratch("bad"), log, member: 3, segmentEnds: [20, 60], bases: []).archive(to: archive)
         try Connection(timeline + ArchivingMember.segment(21, 60, member: 3), as: .scratch).execute(corruption)
         try ArchivingMember(scratch("a"), log).archive(to: archive)

@@ -42,7 +42,8 @@ struct HiddenSchemaTests {
     /// accepts the file.
     private func errors(after sql: String) throws -> (copies: [String?], start: [String?], check: [Finding]) {
         let member = try MemberFixture(scratch("d"), [MemberFixture.add(1), MemberFixture.put("v")], commit: 2, applied: 2)
-        let (directory, cluster) = (member.directory, MemberFixture.identity.cluster)
+        let directory = member.directory
+        let cluster = MemberFixture.identity.cluster
         _ = try Backup.make(of: member.path, to: scratch("backup"))
         try PreparedCopy(
             .snapshot(log: directory.log), of: directory.stateDatabase, identity: MemberFixture.identity, at: scratch("snapshot")

@@ -106,7 +106,8 @@ struct HistoryReplayTests {
 
     @Test func openSegmentWithHotJournalIsReadWithoutChangingIt() throws {
         let directory = try member()
-        let (running, name) = (scratch("running.db"), HistoryFile(.openSegment(first: 46, attempt: 1), member: MemberID(1)).name)
+        let running = scratch("running.db")
+        let name = HistoryFile(.openSegment(first: 46, attempt: 1), member: MemberID(1)).name
         try FileOperations.rename(directory.history + ArchivingMember.segment(46, 55), to: running)
         let writer = try Connection(running, as: .segmentWriter)
         // The small cache makes SQLite sync the journal and overwrite pages before the commit.

@@ -13,7 +13,8 @@ struct ImportComparisonTests {
             lastTerm: 2, lastIndex: UInt64(revisions.upperBound), committed: 0, applied: 0, term: 2, voterSets: [[1, 2, 3]],
             peers: [])
         var vote = ImportVote(cluster: 7, member: member, log: log, memberIDs: [1, 2, 3])
-        (vote.contents.compacted, vote.contents.revision) = (revisions.lowerBound, revisions.upperBound)
+        vote.contents.compacted = revisions.lowerBound
+        vote.contents.revision = revisions.upperBound
         vote.contents.corruptMembers = alarms
         for revision in revisions {
             let hash = UInt64(revision) + (revision >= corruption ? 1000 : 0)
@@ -64,7 +65,8 @@ struct ImportComparisonTests {
     }
 
     @Test func electionIgnoresAVoteThatIsNotBinding() {
-        var (own, other) = (vote(1), vote(2))
+        var own = vote(1)
+        var other = vote(2)
         other.isBinding = false
         own.update(with: [other])
         #expect(own.candidate == 1)

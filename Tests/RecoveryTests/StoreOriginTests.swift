@@ -98,7 +98,8 @@ struct StoreOriginTests {
             _ = try Replay().run(source.path, into: new.path)
             return new.stateDatabase
         case .snapshot:
-            let (file, cluster) = (scratch("snapshot"), MemberFixture.identity.cluster)
+            let file = scratch("snapshot")
+            let cluster = MemberFixture.identity.cluster
             try PreparedCopy(
                 .snapshot(log: source.directory.log), of: source.directory.stateDatabase, identity: MemberFixture.identity,
                 at: file

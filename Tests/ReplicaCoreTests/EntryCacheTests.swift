@@ -250,7 +250,8 @@ struct ReplicaClusterTests {
                 let position = Index(end)
                 policy.snapshotStarted(to: slow)
                 for _ in 0..<entriesDuringTransfer {
-                    (end, now) = (end + 1, now + 10)
+                    end = end + 1
+                    now = now + 10
                     policy.recordStateDurable(upTo: Index(end))
                     if let target = policy.nextCompaction(committed: Index(end), at: now, matched: [slow: 0]) {
                         compacted = target
@@ -290,7 +291,8 @@ struct ReplicaClusterTests {
         var policy = LogCompactionPolicy(
             entriesPerCompaction: 100_000, compactedIndex: 0, durable: 0, last: Index(initialEntries),
             bytes: Int(initialEntries) << 11)
-        (policy.stateBytes, policy.bytesAllowed) = (1600 << 20, bytesAllowed)
+        policy.stateBytes = 1600 << 20
+        policy.bytesAllowed = bytesAllowed
         let retained = UInt64(min(100 << 20, bytesAllowed / 2) >> 11)
         var compacted: UInt64 = 0
         for index in stride(from: initialEntries + 100, through: 300_000, by: 100) {

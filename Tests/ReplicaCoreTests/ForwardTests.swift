@@ -65,7 +65,8 @@ struct ForwardTests {
 
     /// A follower whose leader is played by the test.
     private struct Follower {
-        static let (id, leader) = (MemberID(1), MemberID(2))
+        static let id = MemberID(1)
+        static let leader = MemberID(2)
 
         /// The numbers of the forwards with payloads.
         private(set) var sent: [UInt64] = []

@@ -91,7 +91,8 @@ struct LogAdmissionTests {
         var cluster = Cluster(3)
         let leader = cluster.elect()
         let follower = (leader + 1) % 3
-        let (core, peer) = (cluster.members[leader].machine.core, cluster.members[follower].id)
+        let core = cluster.members[leader].machine.core
+        let peer = cluster.members[follower].id
         let header = EntryHeader(position: LogPosition(index: core.last.index.next, term: core.term))
         let body = Message.Body.append(previous: core.last, entries: [header], commit: header.position.index)
         let payloads = [Self.fatal[number]]

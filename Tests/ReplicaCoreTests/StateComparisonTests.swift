@@ -51,7 +51,8 @@ struct StateComparisonTests {
         var members = (1...3).map { StateComparison(id: MemberID($0), isDiverged: false) }
         var checks: [UInt64] = []
         for turn in 0..<15 {
-            let (slot, id) = (turn % 3, UInt64(turn % 3 + 1))
+            let slot = turn % 3
+            let id = UInt64(turn % 3 + 1)
             let digests = [Self.digest(8, revision: id == 1 ? 8 : 7)]
             _ = members[slot].compare(digests, in: three, at: 0)
             if members[slot].beginCheckIfDue(at: 0) { checks.append(id) }
@@ -78,7 +79,8 @@ struct StateComparisonTests {
         var comparison = member(1, receiving: [])
         for round in UInt64(2)...40 {
             // The differing peer always reports one round before the agreeing one.
-            let (now, index) = (round * 250, round * 4)
+            let now = round * 250
+            let index = round * 4
             let reports = [(2, Self.digest(index, revision: 8)), (3, Self.digest(index - 4))] as [(UInt64, StateDigest)]
             for (peer, digest) in reports {
                 _ = comparison.receive(StateReport(status: .serving, digests: [digest]), from: MemberID(peer), in: three, at: now)
@@ -120,8 +122,13 @@ struct StateComparisonTests {
 
     @Test func reportSurvivesEncoding() {
         var digest = Self.digest(9)
-        (digest.compacted, digest.keysIndex, digest.leases, digest.access, digest.members) = (1, 2, 3, 4, 5)
-        (digest.keys.high, digest.keys.low) = (6, 8)
+        digest.compacted = 1
+        digest.keysIndex = 2
+        digest.leases = 3
+        digest.access = 4
+        digest.members = 5
+        digest.keys.high = 6
+        digest.keys.low = 8
         let archive = ArchiveReport(destination: .max, isAvailable: true, receipts: [.init(timeline: 3, start: 4, end: 8)])
         let report = StateReport(
             status: .disputed, digests: [Self.digest(8), digest], isChecked: true, incarnation: 77, archives: [archive])

@@ -43,7 +43,10 @@ struct WorkSliceTests {
     }
 
     @Test func fullDiskFailsWritesInSlices() {
-        let replica = host.makeReplica(voters: 3) { ($0.maxPendingProposals, $0.maxPendingProposalBytes) = (4, 4096) }
+        let replica = host.makeReplica(voters: 3) {
+            $0.maxPendingProposals = 4
+            $0.maxPendingProposalBytes = 4096
+         }
         var failed = 0
         for _ in 0..<3000 { _ = replica.writes.propose(.compact(revision: 1), client: []) { _ in failed += 1 } }
         #expect(failed == 0)

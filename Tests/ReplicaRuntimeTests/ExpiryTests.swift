@@ -52,7 +52,8 @@ struct ExpiryTests {
     func expirationsSurviveRestart() async throws {
         let first = try await TestReplica(path)
         let now = try await first.status().now
-        let (soon, later) = (now + Self.second / 5, now + 2 * Self.second)
+        let soon = now + Self.second / 5
+        let later = now + 2 * Self.second
         try await first.write(.set, "/soon", "v") { $0.expiration = soon }
         try await first.write(.set, "/later", "v") { $0.expiration = later }
         try await first.stop()
@@ -86,7 +87,8 @@ struct ExpiryTests {
         #expect(try await host.status().ttlNow >= ahead)
         let stream = try await host.watch("/ttl", isStream: true)
         try await eventually(seconds: 3) { !stream.events.isEmpty }
-        let (event, offset) = (try #require(stream.events.first), try await host.status().ttlClockOffset)
+        let event = try #require(stream.events.first)
+        let offset = try await host.status().ttlClockOffset
         #expect(event.time < ahead && event.time + offset >= ahead + Self.second / 2)
         try await host.stop()
     }

@@ -219,9 +219,14 @@ struct LongReadTests {
             _ = await host.change(.operation(.txn(Txn(success: puts))))
         }
         var sorted = RangeRequest(KeyRange(Array("k".utf8), .before(Array("l".utf8))))
-        (sorted.target, sorted.order, sorted.limit) = (.value, .descending, 1)
+        sorted.target = .value
+        sorted.order = .descending
+        sorted.limit = 1
         var all = sorted
-        (all.target, all.order, all.limit, all.isKeysOnly) = (.modified, .ascending, 0, true)
+        all.target = .modified
+        all.order = .ascending
+        all.limit = 0
+        all.isKeysOnly = true
         let txn = MVCC.Operation.txn(Txn(success: [.range(sorted), .range(all), .range(sorted)]))
 
         let responses = Shared<[MVCCResult<OperationResult>]>([])

@@ -16,7 +16,8 @@ struct ProxiedMembershipTests {
         // Not a shared loop, because the test blocks it. It stays for the proxy's timer.
         let loop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
         let link = try await host.loop.submit { try host.service.link(to: loop) }.get()
-        let (hasChanged, rejection) = (Shared(false), loop.makePromise(of: String?.self))
+        let hasChanged = Shared(false)
+        let rejection = loop.makePromise(of: String?.self)
         loop.execute {
             let proxy = ReplicaProxy(link)
             host.loop.execute {

@@ -18,7 +18,8 @@ struct TimeSliceTests {
         let host = try await TestReplica(directory.file("data"))
         let loop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
         let link = try await host.loop.submit { try host.service.link(to: loop) }.get()
-        let (done, afterFirstTurn) = (Shared<[Int]>([]), loop.makePromise(of: Int.self))
+        let done = Shared<[Int]>([])
+        let afterFirstTurn = loop.makePromise(of: Int.self)
         let run = { @Sendable (number: Int) in
             if number == 0 { (work == .commands ? host.loop : loop).execute { afterFirstTurn.succeed(done.value.count) } }
             usleep(1000)

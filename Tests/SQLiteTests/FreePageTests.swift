@@ -27,10 +27,9 @@ struct FreePageTests {
         }
         var readers: [(connection: Connection, seen: String?)] = []
         for _ in 0..<300 {
-            let (from, count, bytes) = (
-                Int.random(in: 0..<400, using: &generator), Int.random(in: 1...60, using: &generator),
-                Int.random(in: 0...6000, using: &generator)
-            )
+            let from = Int.random(in: 0..<400, using: &generator)
+            let count = Int.random(in: 1...60, using: &generator)
+            let bytes = Int.random(in: 0...6000, using: &generator)
             switch Int.random(in: 0..<10, using: &generator) {
             case 0..<3:
                 // Some transactions exceed the cache and spill before they commit.

@@ -122,7 +122,8 @@ struct PageChecksumTests {
     func swappedPagesAreReported() throws {
         let (rows, error) = try readModifiedCopy { bytes in
             let size = Self.pageBytes
-            let (third, fourth) = (Array(bytes[(2 * size)..<(3 * size)]), Array(bytes[(3 * size)..<(4 * size)]))
+            let third = Array(bytes[(2 * size)..<(3 * size)])
+            let fourth = Array(bytes[(3 * size)..<(4 * size)])
             bytes.replaceSubrange((2 * size)..<(3 * size), with: fourth)
             bytes.replaceSubrange((3 * size)..<(4 * size), with: third)
         }

@@ -79,7 +79,8 @@ struct SealTests {
         for round in 1...15 {
             try writer.execute("BEGIN")
             for step in 1...30 {
-                let (id, bytes) = (Int.random(in: 0..<40, using: &generator), Int.random(in: 0..<20_000, using: &generator))
+                let id = Int.random(in: 0..<40, using: &generator)
+                let bytes = Int.random(in: 0..<20_000, using: &generator)
                 let insert = "INSERT OR REPLACE INTO t VALUES (\(id), randomblob(\(bytes)))"
                 try writer.execute(step % 7 == 0 ? "SAVEPOINT s; \(insert); ROLLBACK TO s; RELEASE s" : insert)
             }

@@ -31,7 +31,8 @@ struct ComponentSettingsTests {
 
     @Test
     func electionTimeoutRaisesTheDeadlinesBetweenMembers() {
-        let (near, far) = (configuration("election-timeout=500"), configuration("election-timeout=20000"))
+        let near = configuration("election-timeout=500")
+        let far = configuration("election-timeout=20000")
         #expect(near.peerLimits.connectTimeoutMilliseconds == 2000 && far.peerLimits.connectTimeoutMilliseconds == 20_000)
         #expect(near.peerLimits.tcpUserTimeoutMilliseconds == 3000 && far.peerLimits.tcpUserTimeoutMilliseconds == 20_000)
         #expect(near.peerLimits.handshakeTimeoutSeconds == 5 && far.peerLimits.handshakeTimeoutSeconds == 40)

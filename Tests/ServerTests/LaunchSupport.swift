@@ -36,7 +36,9 @@ struct LaunchResult {
             self.configuration = configuration
             self.notices = notices.map { "\(Self.letter($0.level)) | \($0.label): \($0.text)" }
         case .exit(let code, let stdout, let stderr):
-            (self.code, self.stdout, self.stderr) = (code, stdout, stderr)
+            self.code = code
+            self.stdout = stdout
+            self.stderr = stderr
         }
     }
 

@@ -47,7 +47,8 @@ struct LogOptionTests {
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let backups = LogBackups(of: directory + "etcd.log", LogRotation(maxDays: 2, compresses: true))
-        let (now, day): (Int64, Int64) = (1_795_248_453_199_688_000, 86_400_000_000_000)
+        let now: Int64 = 1_795_248_453_199_688_000
+        let day: Int64 = 86_400_000_000_000
         #expect(backups.newPath(at: now) == directory + "etcd-2026-11-21T08-07-33.199.log")
         let recent = backups.newPath(at: now - day)
         for path in [recent, recent + ".gz", backups.newPath(at: now - 3 * day) + ".gz"] {

@@ -10,7 +10,9 @@ struct ArchiverSimulationTests {
             var settings = SimulationSettings()
             settings.safetyPhase = 30_000_000
             settings.thinkTime = 100_000...1_500_000
-            (settings.v3Watchers, settings.v2Watchers, settings.leaseHolders) = (0, 0, 1)
+            settings.v3Watchers = 0
+            settings.v2Watchers = 0
+            settings.leaseHolders = 1
             settings.faultPause = 2_000_000...6_000_000
             settings.faults = [.kill, .crash, .clockJump]
             settings.enableHistory(retention: seed % 2 == 1 ? 24_000_000 : 0, archiveInterval: 4_000_000)
@@ -32,8 +34,11 @@ struct ArchiverSimulationTests {
             var settings = SimulationSettings()
             settings.safetyPhase = 20_000_000
             settings.thinkTime = 1_000...600_000
-            (settings.v3Watchers, settings.v2Watchers, settings.leaseHolders) = (1, 0, 1)
-            (settings.entriesBetweenCompactions, settings.entriesKept) = (30, 0)
+            settings.v3Watchers = 1
+            settings.v2Watchers = 0
+            settings.leaseHolders = 1
+            settings.entriesBetweenCompactions = 30
+            settings.entriesKept = 0
             settings.faultPause = 500_000...2_000_000
             settings.faults = [.kill, .crash, .crashInWrite, .crashInWrite, .fullDisk, .failedWrite, .clockJump]
             settings.enableHistory(retention: seed % 2 == 1 ? 24_000_000 : 0, archiveInterval: 4_000_000)

@@ -49,7 +49,8 @@ struct PowerLossStartTests {
 
     @Test func endMarkerOfANewLogSurvivesAPowerLoss() throws {
         try FileSystem.$simulated.withValue(SimulatedDisk.files) {
-            let (disk, path) = (SimulatedDisk(seed: 1), "/sim/m/log.db")
+            let disk = SimulatedDisk(seed: 1)
+            let path = "/sim/m/log.db"
             try LogStore.create(path, identity: Identity(member: MemberID(1), cluster: ClusterID(2), origin: "test"))
             let log = try LogStore(path)
             try log.startMarkingEnd()
@@ -89,7 +90,8 @@ struct PowerLossStartTests {
         throws
     {
         let seedsPerCall = UInt64(Soak.count(2, soak: 8))
-        var (seed, hasCrashed) = (seedsPerCall, true)
+        var seed = seedsPerCall
+        var hasCrashed = true
         while hasCrashed {
             try FileSystem.$simulated.withValue(SimulatedDisk.files) {
                 let disk = SimulatedDisk(seed: seed)

@@ -60,7 +60,8 @@ struct SimulationTests {
 
     @Test("With readers that block checkpoints and with deleted WALs, a member recovers everything or does not start")
     func deletedWALIsRecoveredOrReported() {
-        var (recovered, rejected) = (0, 0)
+        var recovered = 0
+        var rejected = 0
         for seed in UInt64(5)...12 where Soak.isEnabled || recovered == 0 || rejected == 0 {
             var settings = SimulationSettings()
             settings.safetyPhase = 20_000_000
@@ -82,7 +83,8 @@ struct SimulationTests {
         settings.safetyPhase = 40_000_000
         settings.thinkTime = 1_000...100_000
         settings.maxValueBytes = 3_000
-        (settings.entriesBetweenCompactions, settings.entriesKept) = (50, 0)
+        settings.entriesBetweenCompactions = 50
+        settings.entriesKept = 0
         settings.faultPause = 500_000...3_000_000
         settings.faults = [.kill, .crash, .crashInWrite, .fullDisk]
         let outcome = World.run(seed: 1, settings: settings)
@@ -161,7 +163,8 @@ struct SimulatedProgressTests {
         settings.safetyPhase = 295_000_000
         let outcome = World.run(seed: 1, settings: settings)
         #expect(outcome.violation == nil, "\(outcome.violation?.description ?? "")")
-        let (crashes, sent) = (outcome.faults[.crash] ?? 0, outcome.counts["snapshots sent"] ?? 0)
+        let crashes = outcome.faults[.crash] ?? 0
+        let sent = outcome.counts["snapshots sent"] ?? 0
         // If the member never caught up, there would be one snapshot every ten seconds.
         #expect(crashes > 0 && sent > crashes && sent <= 4 * crashes, "\(crashes) crashes, \(outcome.counts)")
     }

@@ -19,8 +19,11 @@ struct WatchAndLeaseTests {
             var settings = SimulationSettings()
             settings.safetyPhase = 25_000_000
             settings.thinkTime = 1_000...400_000
-            (settings.v3Watchers, settings.leaseHolders, settings.checkpointsLeases) = (4, 4, seed % 2 == 1)
-            (settings.entriesBetweenCompactions, settings.entriesKept) = (30, 0)
+            settings.v3Watchers = 4
+            settings.leaseHolders = 4
+            settings.checkpointsLeases = seed % 2 == 1
+            settings.entriesBetweenCompactions = 30
+            settings.entriesKept = 0
             settings.clockSkews = [100, -100, 0]
             settings.faultPause = 2_000_000...5_000_000
             settings.faults = [.kill, .pause, .leaderAlone, .clockJump, .shutdown]

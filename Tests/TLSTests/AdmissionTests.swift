@@ -121,7 +121,8 @@ struct AdmissionTests {
 
     @Test("A revoked certificate is rejected, and a CRL that its CA did not sign is not loaded")
     func revokedCertificateIsRejectedAndForgedCRLIsIgnored() throws {
-        let (good, bad) = (try authority.issue("good"), try authority.issue("bad"))
+        let good = try authority.issue("good")
+        let bad = try authority.issue("bad")
         var settings = directory.settings
         settings.revocationFile = directory.path + "/crl.pem"
         try directory.write(authority.revocations([bad]), "crl.pem")

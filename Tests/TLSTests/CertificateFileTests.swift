@@ -215,7 +215,8 @@ struct CertificateFileTests {
         let mode = try FileManager.default.attributesOfItem(atPath: paths.key)[.posixPermissions] as? Int
         #expect(mode == 0o600)
         var settings = TLSSettings()
-        (settings.certificateFile, settings.keyFile) = (paths.certificate, paths.key)
+        settings.certificateFile = paths.certificate
+        settings.keyFile = paths.key
         let policy = try TLSPolicy(settings)
         #expect(policy.canListen)
         let expires = try #require(policy.metrics.certificateExpires)

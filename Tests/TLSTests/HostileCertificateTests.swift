@@ -43,7 +43,8 @@ struct HostileCertificateTests {
         let leaf = try intermediate.issue("x", printableName: "y", encodedNames: der(0x30, names))
         let chain = try [leaf.certificate, intermediate.certificate, root.certificate].map(parse)
         try rules.check(chain)
-        var (random, parsed) = (SeededGenerator(seed: seed), 0)
+        var random = SeededGenerator(seed: seed)
+        var parsed = 0
         for _ in 0..<1000 {
             let index = random.pick([0, 1])
             var bytes = chain[index].der

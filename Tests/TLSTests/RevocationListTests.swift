@@ -28,7 +28,9 @@ struct RevocationListTests {
     @Test("CRLs of several CAs in one file each apply to their own issuer")
     func fileMayHoldCRLsOfSeveralCAs() throws {
         let other = try TestAuthority("Other CA")
-        let (mine, theirs, good) = (try authority.issue("mine"), try other.issue("theirs"), try authority.issue("good"))
+        let mine = try authority.issue("mine")
+        let theirs = try other.issue("theirs")
+        let good = try authority.issue("good")
         try directory.write(authority.revocations([mine]) + other.revocations([theirs]), "crl.pem")
         let list = try read()
         #expect(try list.contains(info(mine)) && list.contains(info(theirs)) && !list.contains(info(good)))
@@ -37,7 +39,9 @@ struct RevocationListTests {
     @Test("A CRL applies even if it encodes the name of its CA differently")
     func reencodedIssuerNameStillRevokes() throws {
         let intermediate = try TestAuthority("Other CA")
-        let (mine, theirs, good) = (try authority.issue("mine"), try intermediate.issue("theirs"), try authority.issue("good"))
+        let mine = try authority.issue("mine")
+        let theirs = try intermediate.issue("theirs")
+        let good = try authority.issue("good")
         try directory.write(
             authority.revocations([mine], printableIssuer: (nil, "a partial name"))
                 + intermediate.revocations([theirs], printableIssuer: ("etclite tests", "Other CA")), "crl.pem")
@@ -85,7 +89,8 @@ struct RevocationListTests {
     @Test("A listed serial number rejects a client whichever CA issued it, but not a trust anchor that the client did not send")
     func serialOfAnotherIssuerRejectsOnlyPresentedCertificates() throws {
         let intermediate = try TestAuthority("Intermediate", parent: authority)
-        let (bad, good) = (try intermediate.issue("bad"), try intermediate.issue("good"))
+        let bad = try intermediate.issue("bad")
+        let good = try intermediate.issue("good")
         try directory.write(authority.revocations([bad]) + intermediate.revocations([authority.pair]), "crl.pem")
         let verifier = try ChainVerifier(TrustRoots(file: directory.path + "/ca.pem"), read())
         func verify(_ leaf: TestAuthority.Pair) throws {

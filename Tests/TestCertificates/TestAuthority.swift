@@ -54,7 +54,8 @@ package final class TestAuthority: Sendable {
                 Critical(KeyUsage(keyCertSign: true, cRLSign: true))
                 if !excluded.isEmpty { NameConstraints(excludedSubtrees: excluded) }
             }, issuerPrivateKey: .init(parent?.key ?? key))
-        (self.key, self.subject) = (key, subject)
+        self.key = key
+        self.subject = subject
         let text = try certificate.serializeAsPEM().pemString + "\n"
         self.certificate = text
         pair = Pair(certificate: text, key: key.pemRepresentation + "\n", serial: Array(certificate.serialNumber.bytes))

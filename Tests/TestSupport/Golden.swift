@@ -38,7 +38,8 @@ package enum Golden {
     }
 
     package static func table(_ name: String, of release: String) throws -> Table {
-        var (table, subject) = (Table(), "")
+        var table = Table()
+        var subject = ""
         for line in String(decoding: try Files.read(path(name, release)), as: UTF8.self).split(separator: "\n") {
             if line.hasPrefix("  ") { table[subject, default: []].insert("\(line.dropFirst(2))") } else { subject = "\(line)" }
         }

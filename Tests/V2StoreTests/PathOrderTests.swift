@@ -11,7 +11,8 @@ struct PathOrderTests {
             let tails = (0..<2).map { _ in
                 (0..<Int.random(in: 0...9, using: &generator)).map { _ in UInt8.random(in: 126...129, using: &generator) }
             }
-            let (left, right) = (TreePath(clean: common + tails[0]), TreePath(clean: common + tails[1]))
+            let left = TreePath(clean: common + tails[0])
+            let right = TreePath(clean: common + tails[1])
             #expect((left < right) == left.bytes.lexicographicallyPrecedes(right.bytes), "\(left.bytes) \(right.bytes)")
             #expect((left == right) == (left.bytes == right.bytes), "\(left.bytes) \(right.bytes)")
             #expect(left.order(against: right).signum() == -right.order(against: left).signum())

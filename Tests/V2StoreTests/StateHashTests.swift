@@ -49,7 +49,10 @@ struct StateHashTests {
         vary { $0.value.append(0) }
         vary { $0.created = 2 }
         vary { $0.modified = 1 }
-        vary { ($0.created, $0.modified) = (2, 1) }
+        vary {
+            $0.created = 2
+            $0.modified = 1
+         }
         vary { $0.expiration = nil }
         vary { $0.expiration = 0 }
         vary { $0.expiration = -3 }
@@ -90,7 +93,8 @@ struct StateHashTests {
         }
         var flips = 0
         for bit in 0..<64 {
-            let (left, right) = (digest(12345), digest(12345 ^ (1 << UInt64(bit))))
+            let left = digest(12345)
+            let right = digest(12345 ^ (1 << UInt64(bit)))
             flips += (left.high ^ right.high).nonzeroBitCount + (left.low ^ right.low).nonzeroBitCount
         }
         #expect((56...72).contains(flips / 64))

@@ -57,7 +57,8 @@ enum StandardStreams {
     private static func copy(from source: Int32, to target: Int32, _ operation: String) throws(StorageError) -> Int {
         // Until the first bytes pass, the other end of the pipe may be asking for a password.
         ProgressPrinter.stop()
-        var (buffer, total) = ([UInt8](repeating: 0, count: 1 << 18), 0)
+        var buffer = [UInt8](repeating: 0, count: 1 << 18)
+        var total = 0
         while true {
             let count = read(source, &buffer, buffer.count)
             if count == 0 { return total }

@@ -46,14 +46,17 @@ struct Arguments {
         while let word = words.popFirst() {
             switch word {
             case "--trace": isTraced = true
-            case "--messages": (isTraced, tracesMessages) = (true, true)
+            case "--messages":
+                isTraced = true
+                tracesMessages = true
             case "--long": isLongOnly = true
             case "--verbose": isVerbose = true
             case "--plant":
                 guard let name = words.popFirst(), let bug = PlantedBug.allCases.first(where: { "\($0)" == name }) else {
                     return nil
                 }
-                (settings, settingsOption) = (SimulationSettings(planting: bug), " --plant \(name)")
+                settings = SimulationSettings(planting: bug)
+                settingsOption = " --plant \(name)"
             case "--seeds", "--seed", "--hours", "--faults":
                 guard let value = words.popFirst() else { return nil }
                 if word == "--faults" {
@@ -69,7 +72,10 @@ struct Arguments {
                     hours = number
                 } else {
                     guard let number = UInt64(value) else { return nil }
-                    if word == "--seeds" { seeds = number } else { (first, isFirstGiven) = (number, true) }
+                    if word == "--seeds" { seeds = number } else {
+                        first = number
+                        isFirstGiven = true
+                     }
                 }
             default: return nil
             }

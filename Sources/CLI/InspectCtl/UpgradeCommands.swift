@@ -32,7 +32,8 @@ enum UpgradeCommands {
     }
 
     @Sendable private static func finalize(_ invocation: V3.Invocation) async throws {
-        let (client, console) = (try await connect(invocation), invocation.console)
+        let client = try await connect(invocation)
+        let console = invocation.console
         let (report, endpoint): (Inspect.UpgradeReport, _) = try await client.callAny(Inspect.upgradePath)
         console.line(report.table)
         guard report.target > report.format else { return console.line(report.summary) }

@@ -50,7 +50,8 @@ enum APITypes {
 
     private static func parseField(_ word: ArraySlice<UInt8>) -> Field {
         let parts = word.split(separator: UInt8(ascii: ":"), omittingEmptySubsequences: false)
-        let (omitsEmpty, shape) = (parts[1].last == UInt8(ascii: "?"), shapes[parts[2].first] ?? .plain)
+        let omitsEmpty = parts[1].last == UInt8(ascii: "?")
+        let shape = shapes[parts[2].first] ?? .plain
         let type = String(decoding: parts[2].dropFirst(shape == .plain ? 0 : 1), as: UTF8.self)
         return Field(
             number: Int(String(decoding: parts[0], as: UTF8.self)) ?? 0, name: Array(parts[1].dropLast(omitsEmpty ? 1 : 0)),

@@ -86,8 +86,10 @@ package struct FieldChange: Equatable, Sendable {
                     Label(text: Array("[\(key)=\($0)]".utf8), step: .element(key: key, text: Array($0.utf8)))
                 }
             }
-            let (old, new) = (before.compactMap(label), after.compactMap(label))
-            let (oldSet, newSet) = (Set(old), Set(new))
+            let old = before.compactMap(label)
+            let new = after.compactMap(label)
+            let oldSet = Set(old)
+            let newSet = Set(new)
             guard oldSet.count == before.count, newSet.count == after.count else { continue }
             if old.filter({ newSet.contains($0) }) == new.filter({ oldSet.contains($0) }) { return (old, new) }
         }

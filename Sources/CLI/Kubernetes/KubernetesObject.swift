@@ -10,7 +10,8 @@ package struct KubernetesObject: Sendable {
         package var showsManagedFields: Bool
 
         package init(showsSecrets: Bool = false, showsManagedFields: Bool = false) {
-            (self.showsSecrets, self.showsManagedFields) = (showsSecrets, showsManagedFields)
+            self.showsSecrets = showsSecrets
+            self.showsManagedFields = showsManagedFields
         }
     }
 
@@ -34,7 +35,9 @@ package struct KubernetesObject: Sendable {
         }
         tree = tree.sortedByName
         let redacted = metadata.isSecret && !options.showsSecrets ? SecretRedaction.redact(tree) : nil
-        (self.metadata, self.tree, revealed) = (metadata, redacted ?? tree, redacted == nil || redacted == tree ? nil : tree)
+        self.metadata = metadata
+        self.tree = redacted ?? tree
+        revealed = redacted == nil || redacted == tree ? nil : tree
     }
 
     /// Whether `tree` has placeholders for Secret data. They are not base64, so Kubernetes rejects such an object.

@@ -37,7 +37,8 @@ struct ObjectDecoder {
         guard remainingFields >= 0 else { return .null }
         depth += 1
         defer { depth -= 1 }
-        var (unread, members) = ([Int: [Wire]](), [JSONValue.Member]())
+        var unread = [Int: [Wire]]()
+        var members = [JSONValue.Member]()
         for (number, value) in message.fields { unread[number, default: []].append(value) }
         for field in fields {
             guard let value = decodeField(field, unread[field.number] ?? []) else { continue }

@@ -19,7 +19,10 @@ package struct ObjectKey: Hashable, Sendable {
     private static let resources = Dictionary(uniqueKeysWithValues: directories.map { ($0.value, $0.key) })
 
     package init(group: String = "", resource: String, namespace: String = "", name: String) {
-        (self.group, self.resource, self.namespace, self.name) = (group, resource, namespace, name)
+        self.group = group
+        self.resource = resource
+        self.namespace = namespace
+        self.name = name
     }
 
     /// Returns nil if the key is outside the prefix or has another layout.
@@ -35,7 +38,8 @@ package struct ObjectKey: Hashable, Sendable {
         if group.isEmpty, directory == "services" { directory += "/" + parts.removeFirst() }
         resource = group.isEmpty ? Self.resources[directory] ?? directory : directory
         guard let last = parts.popLast(), parts.count <= 1 else { return nil }
-        (namespace, name) = (parts.first ?? "", last)
+        namespace = parts.first ?? ""
+        name = last
     }
 
     /// `String` equates different Unicode spellings, which RBAC allows as the names of different objects.

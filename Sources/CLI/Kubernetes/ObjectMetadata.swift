@@ -30,7 +30,8 @@ package struct ObjectMetadata: Equatable, Sendable {
     package init?(_ value: [UInt8]) {
         switch StoredValue(value) {
         case .protobuf(let apiVersion, let kind, let body):
-            (self.apiVersion, self.kind) = (apiVersion, kind)
+            self.apiVersion = apiVersion
+            self.kind = kind
             if let message = ProtobufMessage(body)?.message(1) { readMetadata(message) }
         case .json: guard (try? readDocument(value)) == true else { return nil }
         case .encrypted, nil: return nil
@@ -42,7 +43,9 @@ package struct ObjectMetadata: Equatable, Sendable {
 
     /// The field numbers are those of `ObjectMeta` in k8s.io/apimachinery, which never change.
     private mutating func readMetadata(_ message: ProtobufMessage) {
-        (name, namespace, uid) = (message.text(1), message.text(3), message.text(5))
+        name = message.text(1)
+        namespace = message.text(3)
+        uid = message.text(5)
         deletionTimestamp = message.message(9)?.integer(1).map { RFC3339(seconds: $0).text() }
         for case (let number, .bytes(let bytes)) in message.fields {
             if number == 13, let owner = ProtobufMessage(bytes) {
@@ -59,7 +62,9 @@ package struct ObjectMetadata: Equatable, Sendable {
 
     /// Returns whether the document has a type and metadata. It stops there, which is usually before `spec`.
     private mutating func readDocument(_ text: [UInt8]) throws -> Bool {
-        var (reader, isFirst, hasMetadata) = (JSONReader(text), true, false)
+        var reader = JSONReader(text)
+        var isFirst = true
+        var hasMetadata = false
         try reader.expect("{")
         while apiVersion.isEmpty || kind.isEmpty || !hasMetadata {
             guard let member = try reader.nextMemberName(isFirst: isFirst) else { return false }

@@ -30,8 +30,10 @@ package struct ObjectName: Sendable {
         let words = arguments.flatMap { $0.split(separator: "/", omittingEmptySubsequences: false) }
         guard words.count == 2, !words.contains("") else { return nil }
         let type = words[0].lowercased()
-        (kind, group) = (String(type.prefix { $0 != "." }), String(type.drop { $0 != "." }.dropFirst()))
-        (name, self.namespace) = (String(words[1]), namespace)
+        kind = String(type.prefix { $0 != "." })
+        group = String(type.drop { $0 != "." }.dropFirst())
+        name = String(words[1])
+        self.namespace = namespace
     }
 
     /// Nil unless the kind is a known one of Kubernetes itself.

@@ -42,11 +42,14 @@ struct ProtobufMessage {
 
     /// Returns the message with other values for a length-delimited field. Fields that were in order stay so.
     static func replacing(_ number: Int, in bytes: ArraySlice<UInt8>, with values: [ArraySlice<UInt8>]) -> [UInt8]? {
-        var (rest, head, tail) = (bytes, [UInt8](), [UInt8]())
+        var rest = bytes
+        var head = [UInt8]()
+        var tail = [UInt8]()
         while !rest.isEmpty {
             let start = rest.startIndex
             guard let tag = readVarint(&rest), readValue(wireType: tag & 7, &rest) != nil else { return nil }
-            let (found, field) = (Int(tag >> 3), bytes[start..<rest.startIndex])
+            let found = Int(tag >> 3)
+            let field = bytes[start..<rest.startIndex]
             if found < number { head += field } else if found > number { tail += field }
         }
         for value in values {

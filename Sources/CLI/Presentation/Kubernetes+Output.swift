@@ -35,7 +35,8 @@ extension FieldChange {
         let mark = old == nil ? "+" : new == nil ? "-" : "~"
         let heading = "\(mark) \(SafeText.escaped(path.utf8)):"
         let values = [old, new].compactMap { $0 }.map(YAMLWriter.inline)
-        let (before, after) = (Self.block(old), Self.block(new))
+        let before = Self.block(old)
+        let after = Self.block(new)
         if max(before.count, after.count) == 1 || values.allSatisfy({ $0.utf8.count <= Self.maxInlineBytes }) {
             return [heading + " " + values.joined(separator: " -> ")]
         }

@@ -16,7 +16,8 @@ package enum LineDiff {
             if let last = hunks.last, last.upperBound >= start { start = hunks.removeLast().lowerBound }
             hunks.append(start..<min(edits.count, index + context + 1))
         }
-        var (lines, added) = ([String](), (old: 0, new: 0))
+        var lines = [String]()
+        var added = (old: 0, new: 0)
         for hunk in hunks {
             let counts = (old: edits[hunk].count { $0.mark != "+" }, new: edits[hunk].count { $0.mark != "-" })
             // An empty range is named by the line before it.
@@ -30,7 +31,10 @@ package enum LineDiff {
     }
 
     private static func edits(from old: ArraySlice<String>, to new: ArraySlice<String>) -> [Edit] {
-        var (old, new, edits, work) = (old, new, [Edit](), 0)
+        var old = old
+        var new = new
+        var edits = [Edit]()
+        var work = 0
         while !old.isEmpty, !new.isEmpty, work < maxWork {
             var window = compare(Array(old.prefix(windowLines)), Array(new.prefix(windowLines)))
             work += window.count * window.count { $0.mark != " " }
@@ -44,11 +48,14 @@ package enum LineDiff {
     }
 
     private static func compare(_ old: [String], _ new: [String]) -> [Edit] {
-        var (removed, inserted) = (Set<Int>(), Set<Int>())
+        var removed = Set<Int>()
+        var inserted = Set<Int>()
         let difference = new.difference(from: old)
         for case .remove(let offset, _, _) in difference { removed.insert(offset) }
         for case .insert(let offset, _, _) in difference { inserted.insert(offset) }
-        var (edits, left, right) = ([Edit](), 0, 0)
+        var edits = [Edit]()
+        var left = 0
+        var right = 0
         while left < old.count || right < new.count {
             if removed.contains(left) {
                 edits.append(("-", old[left]))
@@ -58,7 +65,8 @@ package enum LineDiff {
                 right += 1
             } else {
                 edits.append((" ", old[left]))
-                (left, right) = (left + 1, right + 1)
+                left = left + 1
+                right = right + 1
             }
         }
         return edits

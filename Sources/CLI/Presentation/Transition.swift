@@ -15,14 +15,16 @@ package struct Transition {
     private let new: ValueDisplay?
 
     package init(from before: KeyState?, to after: KeyState?, options: KubernetesObject.Options = .init()) {
-        (self.before, self.after) = (before, after)
+        self.before = before
+        self.after = after
         old = before.map { ValueDisplay($0.value, options: options) }
         new = after.map { ValueDisplay($0.value, options: options) }
     }
 
     /// One line, such as `"a" -> "b"` or `"b" -> (none)`.
     package var summary: String {
-        let (from, to) = (Self.describe(before, old), Self.describe(after, new))
+        let from = Self.describe(before, old)
+        let to = Self.describe(after, new)
         return from == to && !diffIsNeeded ? "\(to) (unchanged)" : from == to ? to : "\(from) -> \(to)"
     }
 

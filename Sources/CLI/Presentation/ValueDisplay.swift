@@ -27,7 +27,10 @@ package struct ValueDisplay {
 
     /// The revision and the options apply to Kubernetes objects.
     package init(_ bytes: [UInt8], modRevision: Int64? = nil, options: KubernetesObject.Options = .init()) {
-        (self.bytes, content, self.modRevision, self.options) = (bytes, Self.classify(bytes), modRevision, options)
+        self.bytes = bytes
+        content = Self.classify(bytes)
+        self.modRevision = modRevision
+        self.options = options
     }
 
     private static func classify(_ bytes: [UInt8]) -> Content {

@@ -76,7 +76,8 @@ enum YAMLWriter {
         if first.isNumber {
             // A quantity, an IPv4 address or a UID, as opposed to a number in any base or a timestamp.
             let hasUnit = text.contains { !$0.isHexDigit && !"xXoO_.+- ".contains($0) }
-            let (dots, hyphens) = (text.count { $0 == "." }, text.count { $0 == "-" })
+            let dots = text.count { $0 == "." }
+            let hyphens = text.count { $0 == "-" }
             return !text.utf8.contains(UInt8(ascii: ":")) && (hasUnit || dots > 2 || hyphens > 2)
         }
         if first.isLetter { return text.utf8.count > 5 || !keywords.contains(text.lowercased()) }

@@ -22,7 +22,10 @@ final class BackgroundComparison {
     private var task: Task<Void, Never>?
 
     init(of store: RecordingStore, with source: EtcdSource, isStopping: @escaping () -> Bool) throws {
-        (self.source, self.store, self.isStopping, kept) = (source, store, isStopping, store.index)
+        self.source = source
+        self.store = store
+        self.isStopping = isStopping
+        kept = store.index
         comparison = try ListingComparison(store, at: store.revision)
         request(EtcdSource.Cursor(revision: comparison.revision))
     }
@@ -53,7 +56,8 @@ final class BackgroundComparison {
         }
         guard page.next == nil else { return false }
         if comparison.revision == store.committedRevision { return true }
-        (hasMatched, kept) = (true, store.committedIndex)
+        hasMatched = true
+        kept = store.committedIndex
         try restart(at: store.committedRevision)
         return false
     }

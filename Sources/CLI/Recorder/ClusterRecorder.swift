@@ -47,7 +47,10 @@ package final class ClusterRecorder {
         _ settings: RecorderSettings, loop: any EventLoop, isStopping: @escaping () -> Bool,
         report: @escaping @Sendable (String) -> Void
     ) throws {
-        (self.settings, self.loop, self.isStopping, self.report) = (settings, loop, isStopping, report)
+        self.settings = settings
+        self.loop = loop
+        self.isStopping = isStopping
+        self.report = report
         Allocator.returnLargeBlocks()
         // For the large responses of the watch. Nothing in this process expires them.
         Allocator.keepSparePages()
@@ -74,7 +77,10 @@ package final class ClusterRecorder {
                 defer { delay = backoff }
                 let store = try synchronize(with: source, head)
                 report("recording \(endpoint.hostHeader) after revision \(store.revision), on timeline \(store.timeline)")
-                (hasFollowed, isContradicted, reportedFailures, mismatches) = (true, false, [], Mismatches())
+                hasFollowed = true
+                isContradicted = false
+                reportedFailures = []
+                mismatches = Mismatches()
                 do { try follow(source, into: store) } catch RecorderError.unrecordable(let reason) {
                     try store.confirm()
                     report("\(reason); listing the keys again")
@@ -151,7 +157,8 @@ package final class ClusterRecorder {
 
     /// Returns a store whose keys are those of the cluster at the store's revision, or whose `comparison` will tell.
     private func synchronize(with source: EtcdSource, _ head: EtcdSource.Head) throws -> RecordingStore {
-        var (mayContinue, wasEqual) = (false, false)
+        var mayContinue = false
+        var wasEqual = false
         if let store, store.timeline.cluster.value == head.cluster, store.revision <= head.revision {
             // etcd would accept a watch from the compacted revision itself, but may have dropped that revision's deletions.
             let count = try source.countKeys(at: store.revision)
@@ -169,7 +176,8 @@ package final class ClusterRecorder {
         }
         if store != nil, !mayContinue { try confirmMismatch(of: source) }
         try replaceState(from: source, mayContinue: mayContinue, wasEqual: wasEqual)
-        (needsListing, mismatches) = (false, Mismatches())
+        needsListing = false
+        mismatches = Mismatches()
         return try openStore()
     }
 
@@ -243,7 +251,8 @@ package final class ClusterRecorder {
     private func catchUp(with source: EtcdSource, into store: RecordingStore) throws {
         var width = 4
         while !isStopping() {
-            let (head, first) = (try source.head().revision, store.revision)
+            let head = try source.head().revision
+            let first = store.revision
             let count = min(width, Int((head - first) / EtcdSource.batchRevisions))
             guard count >= 2 else { return }
             status.noteSource(revision: head)
@@ -280,11 +289,14 @@ package final class ClusterRecorder {
 
     /// Returns when etcd sends too slowly. A watch in fragments also returns once it has caught up.
     private func watch(_ source: EtcdSource, into store: RecordingStore, inFragments: Bool) throws {
-        let (feed, start, first) = (WatchFeed(), WallClock.monotonic, store.revision)
+        let feed = WatchFeed()
+        let start = WallClock.monotonic
+        let first = store.revision
         let tasks = feed.start(source, from: store.revision + 1, inFragments: inFragments, status: status)
         defer { for task in tasks { task.cancel() } }
         defer { store.endWatch() }
-        var (open, heardAt) = (RevisionBuilder?.none, start)
+        var open = RevisionBuilder?.none
+        var heardAt = start
         while !isStopping() {
             let message = try feed.next()
             if let message {

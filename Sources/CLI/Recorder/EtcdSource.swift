@@ -82,7 +82,10 @@ final class EtcdSource: Sendable {
     func head() throws -> Head { try wait { try await self.readHead() } }
 
     func readHead() async throws -> Head {
-        let request = Etcdserverpb_RangeRequest.with { ($0.key, $0.countOnly) = (Self.zero, true) }
+        let request = Etcdserverpb_RangeRequest.with {
+            $0.key = Self.zero
+            $0.countOnly = true
+         }
         let header = try await range(request, seconds: 10).header
         guard Self.validRevisions.contains(header.revision) else { throw GRPCClient.Failure.invalidResponse }
         return Head(cluster: header.clusterID, revision: header.revision)
@@ -113,7 +116,9 @@ final class EtcdSource: Sendable {
 
     /// Nil if the revision is compacted.
     func readPage(at cursor: Cursor) async throws -> Page? {
-        var (page, next, bytes) = (Page(), cursor, 0)
+        var page = Page()
+        var next = cursor
+        var bytes = 0
         let response: Etcdserverpb_RangeResponse?
         do {
             response = try await read(KeyRange(cursor.start, .open), at: cursor.revision, limit: cursor.limit)
@@ -128,7 +133,8 @@ final class EtcdSource: Sendable {
                 state.modified <= cursor.revision, Self.validRevisions.contains(state.version)
             else { throw GRPCClient.Failure.invalidResponse }
             if !excluded.contains(state.key) { page.keys.append(state) }
-            (next.start, bytes) = (state.key + [0], bytes + state.bytes)
+            next.start = state.key + [0]
+            bytes = bytes + state.bytes
         }
         guard response.more else { return page }
         guard bytes > 0 else { throw GRPCClient.Failure.invalidResponse }
@@ -186,7 +192,10 @@ final class EtcdSource: Sendable {
     private static func watchRequest(from revision: Int64, inFragments: Bool = false) -> Etcdserverpb_WatchRequest {
         var request = Etcdserverpb_WatchRequest()
         request.createRequest = .with {
-            ($0.key, $0.rangeEnd, $0.startRevision, $0.fragment) = (zero, zero, revision, inFragments)
+            $0.key = zero
+            $0.rangeEnd = zero
+            $0.startRevision = revision
+            $0.fragment = inFragments
         }
         return request
     }
@@ -209,8 +218,11 @@ final class EtcdSource: Sendable {
     /// Nil if the revision is compacted. Without a limit, it only counts.
     private func read(_ keys: KeyRange, at revision: Int64, limit: Int64?) async throws -> Etcdserverpb_RangeResponse? {
         let request = Etcdserverpb_RangeRequest.with {
-            ($0.key, $0.rangeEnd, $0.revision) = (Data(keys.start), Data(keys.rangeEnd), revision)
-            ($0.limit, $0.countOnly) = (limit ?? 0, limit == nil)
+            $0.key = Data(keys.start)
+            $0.rangeEnd = Data(keys.rangeEnd)
+            $0.revision = revision
+            $0.limit = limit ?? 0
+            $0.countOnly = limit == nil
         }
         do {
             return try await range(request, seconds: 30)

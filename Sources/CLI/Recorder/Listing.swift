@@ -21,10 +21,13 @@ struct Listing {
     /// - Parameter inspect: Receives the keys in byte order.
     init(of source: EtcdSource, in directory: String, isStopping: () -> Bool, inspect: (KeyValue) throws -> Void) throws {
         builder = try DirectoryBuilder(ignoringContentsOf: directory)
-        (head, isExcluding) = (try source.head(), !source.excluded.all.isEmpty)
+        head = try source.head()
+        isExcluding = !source.excluded.all.isEmpty
         let sorter = try RevisionSorter(builder.scratch + "/listing.db")
         self.sorter = sorter
-        var (ids, bytes, checkedBytes) = (Set<Int64>(), 0, 0)
+        var ids = Set<Int64>()
+        var bytes = 0
+        var checkedBytes = 0
         let isComplete = try source.list(at: head.revision) { state in
             if isStopping() { throw CancellationError() }
             bytes += state.bytes
@@ -57,7 +60,8 @@ struct Listing {
         let writer = try StateWriter(path, maxV2Events: StateReader.defaultMaxV2Events)
         var buffer = WriteBuffer()
         buffer.members = [Member(id: member, name: "recorder", peerURLs: ["http://localhost:2380"])]
-        (buffer.state, buffer.timeline) = (writer.state, timeline)
+        buffer.state = writer.state
+        buffer.timeline = timeline
         buffer.state.time = time
         buffer.state.clockSteps = clockSteps
         try writer.write(buffer)

@@ -15,7 +15,8 @@ struct Mismatches {
 
     /// Returns whether the recorded cluster counts as gone. The caller tries the endpoints in turn.
     mutating func add(_ endpoint: String, of all: [String], at now: MonotonicTime) -> Bool {
-        let (start, hasTriedAll) = (firstAt ?? now, contains(endpoint))
+        let start = firstAt ?? now
+        let hasTriedAll = contains(endpoint)
         firstAt = start
         counts[endpoint, default: 0] += 1
         guard counts.values.reduce(0, +) >= Self.minResponses else { return false }

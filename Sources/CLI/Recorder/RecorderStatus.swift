@@ -34,7 +34,10 @@ package final class RecorderStatus: HTTPResponder, Sendable {
 
     /// Until the first reading is reached, the lag is the age of the last recorded change.
     func noteOpened(age: Int64) {
-        state.withLock { if !$0.isOpened { ($0.isOpened, $0.currentAt) = (true, WallClock.monotonic - max(age, 0)) } }
+        state.withLock { if !$0.isOpened {
+            $0.isOpened = true
+            $0.currentAt = WallClock.monotonic - max(age, 0)
+         } }
     }
 
     func noteSource(revision: Int64) {
@@ -45,23 +48,36 @@ package final class RecorderStatus: HTTPResponder, Sendable {
     }
 
     func noteRecorded(by store: RecordingStore) {
-        let (revision, confirmed, archiver) = (store.loggedRevision, store.confirmedRevision, store.archiverStatus)
-        let (isConfirmed, isHistoryInterrupted) = (store.isConfirmed, store.isHistoryInterrupted)
+        let revision = store.loggedRevision
+        let confirmed = store.confirmedRevision
+        let archiver = store.archiverStatus
+        let isConfirmed = store.isConfirmed
+        let isHistoryInterrupted = store.isHistoryInterrupted
         state.withLock { state in
-            (state.revision, state.confirmedRevision, state.archiver) = (revision, confirmed, archiver)
+            state.revision = revision
+            state.confirmedRevision = confirmed
+            state.archiver = archiver
             state.isHistoryInterrupted = isHistoryInterrupted
             while isConfirmed, let first = state.readings.first, first.revision <= confirmed {
-                (state.currentAt, state.isFollowing) = (state.readings.removeFirst().time, true)
+                state.currentAt = state.readings.removeFirst().time
+                state.isFollowing = true
             }
         }
     }
 
     /// Drops the readings, which may be those of another cluster.
-    func noteInterruption() { state.withLock { ($0.isFollowing, $0.readings) = (false, []) } }
+    func noteInterruption() { state.withLock {
+        $0.isFollowing = false
+        $0.readings = []
+     } }
 
     func noteGap() { state.withLock { $0.gaps += 1 } }
 
-    func noteNewTimeline() { state.withLock { ($0.timelines, $0.readings, $0.sourceRevision) = ($0.timelines + 1, [], 0) } }
+    func noteNewTimeline() { state.withLock {
+        $0.timelines = $0.timelines + 1
+        $0.readings = []
+        $0.sourceRevision = 0
+     } }
 
     package func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
         let now = state.withLock { $0 }

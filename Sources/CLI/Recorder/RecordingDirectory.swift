@@ -45,7 +45,8 @@ final class RecordingDirectory {
     func path(ofEnded timeline: Timeline) -> String { "\(files.path)/timeline-\(timeline)" }
 
     func startTimeline(with listing: Listing, ending old: Timeline?) throws {
-        let (cluster, member) = (ClusterID(listing.head.cluster), MemberID(.random(in: 1 ... .max)))
+        let cluster = ClusterID(listing.head.cluster)
+        let member = MemberID(.random(in: 1 ... .max))
         let origin = "\(listing.isExcluding ? Self.excludingOrigin : "recorded") from revision \(listing.head.revision) on"
         let identity = Identity(member: member, cluster: cluster, origin: origin)
         try listing.builder.build { (new: DataDirectory) throws(StorageError) in
@@ -79,7 +80,8 @@ final class RecordingDirectory {
     ///
     /// - Parameter clockSteps: The count so far. Readers of an archive find the steps by bisection, so it must not start again.
     func continueTimeline(_ timeline: Timeline, with listing: Listing, clockSteps: Int64) throws {
-        let (log, path) = (try LogStore(files.log), listing.builder.scratch + "/state.db")
+        let log = try LogStore(files.log)
+        let path = listing.builder.scratch + "/state.db"
         let state = try listing.write(
             to: path, after: log.tail.position.index, member: log.identity.member, timeline: timeline.number,
             clockSteps: clockSteps)

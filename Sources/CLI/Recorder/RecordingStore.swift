@@ -95,13 +95,15 @@ final class RecordingStore {
         archiver = ArchiveWorker(
             directory, history, identity: log.identity, logEnd: confirmed, fileLock: fileLock
         ) { if case .history(let text, _) = $0 { report(text) } }
-        (machine.isRecording, writer.history) = (true, archiver.writer)
+        machine.isRecording = true
+        writer.history = archiver.writer
         try LogReplay.run(LogContents(log.connection), machine, into: writer, upTo: confirmed)
         nextCompaction = machine.revisions.current
         let isExcluding = log.identity.origin.hasPrefix(RecordingDirectory.excludingOrigin)
         excluded = isExcluding ? try ExcludedPrefixes(storedIn: reader) : ExcludedPrefixes()
         try LogReplay.run(LogContents(log.connection), machine, upTo: log.tail.position.index)
-        (loggedRevision, hasUnconfirmedTail) = (machine.revisions.current, machine.hasChanges)
+        loggedRevision = machine.revisions.current
+        hasUnconfirmedTail = machine.hasChanges
         clock = RecorderClock(after: machine.state.time)
         archiver.onCorruption { [corruption] error in corruption.error.withLock { $0 = error } }
         archiver.archive(upTo: confirmed.value)
@@ -138,7 +140,8 @@ final class RecordingStore {
     /// The number of keys that come from etcd.
     func keyCount(at revision: Int64 = 0) throws -> Int64 {
         var request = RangeRequest(KeyRange([0], .open))
-        (request.revision, request.isCountOnly) = (revision, true)
+        request.revision = revision
+        request.isCountOnly = true
         guard case .range(let result) = try machine.read(.range(request)).get() else { return 0 }
         return result.count - (excluded.all.isEmpty ? 0 : 1)
     }
@@ -161,7 +164,8 @@ final class RecordingStore {
             try apply(.grant(lease: put.lease, seconds: leaseSeconds(put.lease)))
         }
         // `deletedBytes` needs all previous values.
-        (machine.wantsPrevious, machine.maxResponseBytes) = (built.deletions > 0, .max)
+        machine.wantsPrevious = built.deletions > 0
+        machine.maxResponseBytes = .max
         if case .mvcc(.success, let events, built.revision) = try apply(.operation(built.operation)),
             events.lazy.filter({ !$0.isDeletion }).map(\.state).elementsEqual(built.puts),
             machine.largeDeletions.reduce(Int64(events.count - built.puts.count), { $0 + $1.count }) == built.deletions
@@ -231,7 +235,8 @@ final class RecordingStore {
     func confirm() throws {
         try writeLog()
         try comparison?.finish()
-        (comparison, hasUnconfirmedTail) = (nil, false)
+        comparison = nil
+        hasUnconfirmedTail = false
         try writeLog()
     }
 
@@ -302,7 +307,10 @@ final class RecordingStore {
         while try writer.compactStep(), WallClock.monotonic - now < Self.sweepNanoseconds {}
         let isCheckpointDue = now - checkpoint.time >= (isBusy ? Self.busyCheckpointNanoseconds : Self.checkpointNanoseconds)
         _ = try writer.checkpointIfDue(force: isCheckpointDue && writer.durable.index < committedIndex)
-        if isCheckpointDue { (obsolete, checkpoint) = (checkpoint.index, (now, writer.durable.index)) }
+        if isCheckpointDue {
+            obsolete = checkpoint.index
+            checkpoint = (now, writer.durable.index)
+         }
         let deadline = WallClock.monotonic + Self.sweepNanoseconds
         while try !log.compactStep(upTo: obsolete), WallClock.monotonic < deadline {}
         try log.checkpointIfDue()

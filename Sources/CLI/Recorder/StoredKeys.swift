@@ -10,7 +10,10 @@ struct StoredKeys {
     /// No key lies between this one and the first of `page`.
     private var position: [UInt8] = []
 
-    init(_ reader: StateReader, withValues: Bool) { (self.reader, self.withValues) = (reader, withValues) }
+    init(_ reader: StateReader, withValues: Bool) {
+        self.reader = reader
+        self.withValues = withValues
+     }
 
     /// The first key that is not less than `start`. It is fastest in ascending order.
     mutating func first(from start: [UInt8]) throws -> (key: [UInt8], state: KeyState?)? {
@@ -25,9 +28,11 @@ struct StoredKeys {
 
     /// The total size of the keys and values in a range.
     mutating func bytes(in range: KeyRange) throws -> Int {
-        var (start, bytes) = (range.start, 0)
+        var start = range.start
+        var bytes = 0
         while let (key, state) = try first(from: start), range.contains(key) {
-            (start, bytes) = (key + [0], bytes + key.count + (state?.value.count ?? 0))
+            start = key + [0]
+            bytes = bytes + key.count + (state?.value.count ?? 0)
         }
         return bytes
     }
@@ -45,8 +50,10 @@ struct ListingComparison {
 
     /// The store must not flush a revision meanwhile.
     init(_ store: RecordingStore, at revision: Int64) throws {
-        (self.store, self.revision) = (store, revision)
-        (stored, storedCount) = (store.flushedKeys(withValues: true), try store.keyCount(at: revision))
+        self.store = store
+        self.revision = revision
+        stored = store.flushedKeys(withValues: true)
+        storedCount = try store.keyCount(at: revision)
     }
 
     private mutating func recordedState(of key: [UInt8]) throws -> KeyState? {

@@ -16,7 +16,8 @@ package enum AlarmRejection {
     /// As in etcd, CORRUPT forbids every v3 write, and NOSPACE forbids puts, transactions that contain one, and lease grants.
     /// NOSPACE also forbids v2 writes that add data.
     package static func entry(for payload: EntryPayload, under alarms: [Member.Alarm]) -> EntryPayload {
-        let (v2, v3) = (CommandCodec.decode(payload), MVCCCodec.decode(payload))
+        let v2 = CommandCodec.decode(payload)
+        let v3 = MVCCCodec.decode(payload)
         let operation: Operation
         if alarms.contains(.corrupt), v3?.isClientWrite == true {
             operation = .corrupt

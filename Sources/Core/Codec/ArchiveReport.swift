@@ -7,7 +7,9 @@ package struct ArchiveReport: Equatable, Sendable {
         package let end: UInt64
 
         package init(timeline: UInt32, start: UInt64, end: UInt64) {
-            (self.timeline, self.start, self.end) = (timeline, start, end)
+            self.timeline = timeline
+            self.start = start
+            self.end = end
         }
 
         package var isBase: Bool { start == end }
@@ -24,7 +26,9 @@ package struct ArchiveReport: Equatable, Sendable {
     package var receipts: [Receipt]
 
     package init(destination: UInt64, isAvailable: Bool, receipts: [Receipt]) {
-        (self.destination, self.isAvailable, self.receipts) = (destination, isAvailable, receipts.suffix(Self.maxReceipts))
+        self.destination = destination
+        self.isAvailable = isAvailable
+        self.receipts = receipts.suffix(Self.maxReceipts)
     }
 
     var size: Int { 10 + 24 * receipts.count }

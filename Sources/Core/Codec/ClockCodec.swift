@@ -39,7 +39,10 @@ package struct ClockReading: Equatable, Sendable {
 
     package init(_ source: Source, term: Term, systemTime: Int64, ttlTime: Int64, time: Int64) {
         self.term = term
-        (self.source, self.systemTime, self.ttlTime, self.time) = (source, systemTime, ttlTime, time)
+        self.source = source
+        self.systemTime = systemTime
+        self.ttlTime = ttlTime
+        self.time = time
     }
 
     package init?(from reader: inout ByteReader) {

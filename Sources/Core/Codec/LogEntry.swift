@@ -58,7 +58,10 @@ package struct EntryPayload: Equatable, Sendable {
 
         init(_ path: [UInt8], _ value: [UInt8], _ options: [UInt8], _ client: [UInt8]) {
             bytes = path.count + value.count + options.count + client.count
-            (self.path, self.value, self.options, self.client) = (path, value, options, client)
+            self.path = path
+            self.value = value
+            self.options = options
+            self.client = client
         }
 
         static func == (left: ByteFields, right: ByteFields) -> Bool {

@@ -39,12 +39,15 @@ package enum MVCCCodec {
     /// A command that exceeds the limits above produces a payload that `decode` rejects.
     package static func encode(_ command: MVCCCommand, time: Int64, client: [UInt8], request: UInt64) -> EntryPayload {
         var kind = Kind.put
-        var (path, value, options): ([UInt8], [UInt8], [UInt8]) = ([], [], [])
+        var path: [UInt8] = []
+        var value: [UInt8] = []
+        var options: [UInt8] = []
         switch command {
         case .operation(let operation):
             var primary = PrimaryKeyValue()
             primary.scan(in: operation)
-            (path, value) = (primary.key ?? [], primary.value ?? [])
+            path = primary.key ?? []
+            value = primary.value ?? []
             var writer = OperationWriter(key: path, value: value)
             switch operation {
             case .put(let request): writer.writeRest(of: request)
@@ -59,15 +62,23 @@ package enum MVCCCodec {
                 writer.write(txn)
             }
             options = writer.bytes
-        case .compact(let revision): (kind, value) = (.compact, Array("\(revision)".utf8))
-        case .forget(let index): (kind, value) = (.forget, Array("\(index)".utf8))
-        case .grant(let lease, let seconds): (kind, path, value) = (.grant, text(ofLease: lease), Array("\(seconds)".utf8))
+        case .compact(let revision):
+            kind = .compact
+            value = Array("\(revision)".utf8)
+        case .forget(let index):
+            value = Array("\(index)".utf8)
+            kind = .forget
+        case .grant(let lease, let seconds):
+            path = text(ofLease: lease)
+            kind = .grant
+            value = Array("\(seconds)".utf8)
         case .revoke(let leases, let isExpiry):
             kind = isExpiry ? .expire : .revoke
             value = Array(leases.map(text(ofLease:)).joined(separator: [UInt8(ascii: "\n")]))
         case .checkpoint(let change):
             let lines = change.deadlines.sorted { $0.key < $1.key }.map { text(ofLease: $0.key) + Array(" \($0.value)".utf8) }
-            (kind, path) = (.checkpoint, Array("\(change.clock)".utf8))
+            kind = .checkpoint
+            path = Array("\(change.clock)".utf8)
             value = Array(lines.joined(separator: [UInt8(ascii: "\n")]))
         }
         return EntryPayload(
@@ -158,7 +169,9 @@ private struct PrimaryKeyValue {
     mutating func scan(in operation: Operation) {
         if value != nil { return }
         switch operation {
-        case .put(let request): (key, value) = (request.key, request.value)
+        case .put(let request):
+            key = request.key
+            value = request.value
         case .delete(let request): key = key ?? request.range.start
         case .range(let request): key = key ?? request.range.start
         case .txn(let txn):

@@ -172,15 +172,17 @@ struct OperationReader {
             guard let order = reader.readByte().flatMap(RangeRequest.Order.init(rawValue:)),
                 let target = reader.readByte().flatMap(RangeRequest.Target.init(rawValue:))
             else { return nil }
-            (request.order, request.target) = (order, target)
+            request.order = order
+            request.target = target
         }
         if flags.contains(.bounds) {
             guard let minModified = readNumber(), let maxModified = readNumber(), let minCreated = readNumber(),
                 let maxCreated = readNumber()
             else { return nil }
-            (request.minModified, request.maxModified, request.minCreated, request.maxCreated) = (
-                minModified, maxModified, minCreated, maxCreated
-            )
+            request.minModified = minModified
+            request.maxModified = maxModified
+            request.minCreated = minCreated
+            request.maxCreated = maxCreated
         }
         return request
     }
@@ -194,7 +196,8 @@ struct OperationReader {
             txn.compares.append(compare)
         }
         guard let success = readBranch(depth: depth), let failure = readBranch(depth: depth) else { return nil }
-        (txn.success, txn.failure) = (success, failure)
+        txn.success = success
+        txn.failure = failure
         return txn
     }
 

@@ -7,7 +7,10 @@ package struct Proposer: Equatable, Sendable {
     /// is certain to advance.
     package let run: UInt64
 
-    package init(member: MemberID, run: UInt64) { (self.member, self.run) = (member, run) }
+    package init(member: MemberID, run: UInt64) {
+        self.member = member
+        self.run = run
+     }
 
     /// For entries that no process waits for.
     package static let nobody = Proposer(member: .none, run: 0)

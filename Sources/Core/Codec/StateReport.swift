@@ -108,9 +108,13 @@ enum StateReportCodec {
             let words = (0..<wordsPerDigest).compactMap { _ in reader.readWord() }
             guard words.count == wordsPerDigest, words[0] > digests.last?.position.index.value ?? 0 else { return nil }
             var digest = StateDigest(position: LogPosition(index: Index(words[0]), term: Term(words[1])))
-            (digest.revision, digest.compacted) = (Int64(bitPattern: words[2]), Int64(bitPattern: words[3]))
-            (digest.keysIndex, digest.keys) = (words[4], StateHash(high: words[5], low: words[6]))
-            (digest.leases, digest.access, digest.members) = (words[7], words[8], words[9])
+            digest.revision = Int64(bitPattern: words[2])
+            digest.compacted = Int64(bitPattern: words[3])
+            digest.keysIndex = words[4]
+            digest.keys = StateHash(high: words[5], low: words[6])
+            digest.leases = words[7]
+            digest.access = words[8]
+            digest.members = words[9]
             digests.append(digest)
         }
         guard let destinations = reader.readByte(), destinations <= 2 else { return nil }

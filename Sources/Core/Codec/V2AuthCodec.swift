@@ -47,29 +47,42 @@ package enum V2AuthCodec {
         let (operation, path): (Operation, AuthName)
         switch command {
         case .createUser(let user):
-            (operation, path) = (.createUser, AuthPath.users + user.name)
+            operation = .createUser
+            path = AuthPath.users + user.name
             lines.add(Keyword.password, user.password)
             lines.add(list: Keyword.roles, Keyword.role, user.roles)
         case .setUser(let name, let password):
-            (operation, path) = (.setUser, AuthPath.users + name)
+            operation = .setUser
+            path = AuthPath.users + name
             if let password { lines.add(Keyword.password, password) }
         case .updateUser(let name, let password, let grant, let revoke):
-            (operation, path) = (.updateUser, AuthPath.users + name)
+            operation = .updateUser
+            path = AuthPath.users + name
             if let password { lines.add(Keyword.password, password) }
             for role in grant { lines.add(Keyword.grantRole, role) }
             for role in revoke { lines.add(Keyword.revokeRole, role) }
-        case .deleteUser(let name): (operation, path) = (.deleteUser, AuthPath.users + name)
+        case .deleteUser(let name):
+            operation = .deleteUser
+            path = AuthPath.users + name
         case .createRole(let role):
-            (operation, path) = (.createRole, AuthPath.roles + role.name)
+            operation = .createRole
+            path = AuthPath.roles + role.name
             lines.add(list: Keyword.reads, Keyword.read, role.permissions.read)
             lines.add(list: Keyword.writes, Keyword.write, role.permissions.write)
         case .updateRole(let name, let grant, let revoke):
-            (operation, path) = (.updateRole, AuthPath.roles + name)
+            operation = .updateRole
+            path = AuthPath.roles + name
             lines.add(permissions: Keyword.grant, Keyword.grantRead, Keyword.grantWrite, grant)
             lines.add(permissions: Keyword.revoke, Keyword.revokeRead, Keyword.revokeWrite, revoke)
-        case .deleteRole(let name): (operation, path) = (.deleteRole, AuthPath.roles + name)
-        case .enable: (operation, path) = (.enable, [])
-        case .disable: (operation, path) = (.disable, [])
+        case .deleteRole(let name):
+            operation = .deleteRole
+            path = AuthPath.roles + name
+        case .enable:
+            operation = .enable
+            path = []
+        case .disable:
+            operation = .disable
+            path = []
         }
         return EntryPayload(
             kind: .v2Auth, version: version, operation: operation.rawValue, path: path, value: lines.bytes, time: time,

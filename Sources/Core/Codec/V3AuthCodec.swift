@@ -43,31 +43,48 @@ package enum V3AuthCodec {
         let (operation, path): (Operation, AuthName)
         switch command {
         case .addUser(let name, let password):
-            (operation, path) = (.addUser, AuthPath.users + name)
+            operation = .addUser
+            path = AuthPath.users + name
             if let password { lines.add(Keyword.password, password) }
         case .changePassword(let password, let name):
-            (operation, path) = (.changePassword, AuthPath.users + name)
+            operation = .changePassword
+            path = AuthPath.users + name
             lines.add(Keyword.password, password)
-        case .deleteUser(let name): (operation, path) = (.deleteUser, AuthPath.users + name)
+        case .deleteUser(let name):
+            operation = .deleteUser
+            path = AuthPath.users + name
         case .grantRole(let role, let name):
-            (operation, path) = (.grantRole, AuthPath.users + name)
+            operation = .grantRole
+            path = AuthPath.users + name
             lines.add(Keyword.role, role)
         case .revokeRole(let role, let name):
-            (operation, path) = (.revokeRole, AuthPath.users + name)
+            operation = .revokeRole
+            path = AuthPath.users + name
             lines.add(Keyword.role, role)
-        case .addRole(let name): (operation, path) = (.addRole, AuthPath.roles + name)
-        case .deleteRole(let name): (operation, path) = (.deleteRole, AuthPath.roles + name)
+        case .addRole(let name):
+            operation = .addRole
+            path = AuthPath.roles + name
+        case .deleteRole(let name):
+            operation = .deleteRole
+            path = AuthPath.roles + name
         case .grantRange(let grant, let name):
-            (operation, path) = (.grantRange, AuthPath.roles + name)
+            operation = .grantRange
+            path = AuthPath.roles + name
             for (acts, text) in acts where acts == grant.kind { lines.add(Keyword.acts, text) }
             lines.add(grant.range)
         case .revokeRange(let range, let name):
-            (operation, path) = (.revokeRange, AuthPath.roles + name)
+            operation = .revokeRange
+            path = AuthPath.roles + name
             lines.add(range)
-        case .enable: (operation, path) = (.enable, [])
-        case .disable: (operation, path) = (.disable, [])
+        case .enable:
+            operation = .enable
+            path = []
+        case .disable:
+            operation = .disable
+            path = []
         case .logIn(let name, let revision, let digest):
-            (operation, path) = (.logIn, AuthPath.users + name)
+            operation = .logIn
+            path = AuthPath.users + name
             lines.add(Keyword.revision, AuthName("\(revision)".utf8))
             lines.add(Keyword.mark, digest)
         }
@@ -85,7 +102,10 @@ package enum V3AuthCodec {
         guard let entry = AuthPayload<Operation>(payload, kind: .v3Auth, version: version, keywords: Keyword.all) else {
             return nil
         }
-        let (operation, parsed, user, role) = (entry.operation, entry.lines, entry.user, entry.role)
+        let operation = entry.operation
+        let parsed = entry.lines
+        let user = entry.user
+        let role = entry.role
         switch operation {
         case .enable: return .enable
         case .disable: return .disable

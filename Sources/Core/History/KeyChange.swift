@@ -16,7 +16,11 @@ package struct KeySelection: Equatable, Sendable {
     /// Sorted, disjoint ranges to which scans are confined; nil for no limit. For v2, each is a single path or a prefix.
     package var permitted: [KeyRange]?
 
-    package init(_ space: KeySpace, _ range: KeyRange) { (self.space, self.range, subtree) = (space, range, nil) }
+    package init(_ space: KeySpace, _ range: KeyRange) {
+        self.space = space
+        self.range = range
+        subtree = nil
+     }
 
     /// The keys that begin with `prefix`.
     package init(_ space: KeySpace, prefix: [UInt8]) {
@@ -30,7 +34,9 @@ package struct KeySelection: Equatable, Sendable {
     /// A v2 node and its descendants. `path` has no trailing slash, so the root is empty.
     package init(subtree path: [UInt8]) {
         // '0' follows '/' in ASCII.
-        (space, range, subtree) = (.v2, KeyRange(path, .before(path + [UInt8(ascii: "0")])), path)
+        space = .v2
+        range = KeyRange(path, .before(path + [UInt8(ascii: "0")]))
+        subtree = path
     }
 
     package func contains(_ key: [UInt8]) -> Bool {
@@ -79,8 +85,13 @@ package struct KeyState: Hashable, Sendable {
         value: [UInt8], created: Int64, modified: Int64, version: Int64 = 0, lease: Int64 = 0, isDirectory: Bool = false,
         expiration: Int64? = nil
     ) {
-        (self.value, self.created, self.modified, self.version) = (value, created, modified, version)
-        (self.lease, self.isDirectory, self.expiration) = (lease, isDirectory, expiration)
+        self.value = value
+        self.created = created
+        self.modified = modified
+        self.version = version
+        self.lease = lease
+        self.isDirectory = isDirectory
+        self.expiration = expiration
     }
 
     package init(_ state: KeyValue) {
@@ -145,8 +156,17 @@ package struct KeyChange: Hashable, Sendable {
         space: KeySpace, key: [UInt8], index: UInt64, ordinal: Int = 0, revision: Int64, time: Int64, user: [UInt8]?,
         client: [UInt8], action: ChangeAction, before: KeyState?, after: KeyState?
     ) {
-        (self.space, self.key, self.index, self.ordinal, self.revision) = (space, key, index, ordinal, revision)
-        (self.time, self.user, self.client, self.action, self.before, self.after) = (time, user, client, action, before, after)
+        self.space = space
+        self.key = key
+        self.index = index
+        self.ordinal = ordinal
+        self.revision = revision
+        self.time = time
+        self.user = user
+        self.client = client
+        self.action = action
+        self.before = before
+        self.after = after
     }
 
     /// The approximate size in memory.
@@ -159,7 +179,10 @@ package struct KeyDifference: Equatable, Sendable {
     package var before: KeyState?
     package var last: KeyChange
 
-    package init(before: KeyState?, last: KeyChange) { (self.before, self.last) = (before, last) }
+    package init(before: KeyState?, last: KeyChange) {
+        self.before = before
+        self.last = last
+     }
 
     package var key: [UInt8] { last.key }
     package var after: KeyState? { last.after }

@@ -20,7 +20,10 @@ package struct HistoryPosition: Codable, Equatable, Sendable {
     package var keysIndex: UInt64
 
     package init(index: UInt64, time: Int64, revision: Int64, keysIndex: UInt64) {
-        (self.index, self.time, self.revision, self.keysIndex) = (index, time, revision, keysIndex)
+        self.index = index
+        self.time = time
+        self.revision = revision
+        self.keysIndex = keysIndex
     }
 
     /// The v3 revision or the v2 index.
@@ -32,7 +35,10 @@ package struct RetainedWindow: Codable, Equatable, Sendable {
     package var start: HistoryPosition
     package var end: HistoryPosition
 
-    package init(start: HistoryPosition, end: HistoryPosition) { (self.start, self.end) = (start, end) }
+    package init(start: HistoryPosition, end: HistoryPosition) {
+        self.start = start
+        self.end = end
+     }
 
     /// Whether the state at `index` can be reconstructed.
     package func contains(_ index: UInt64) -> Bool { start.index <= index && index <= end.index }
@@ -65,7 +71,10 @@ package struct DifferencePage: Equatable, Sendable {
     /// The key at which the next page starts; nil on the last page.
     package var next: [UInt8]?
 
-    package init(differences: [KeyDifference] = [], next: [UInt8]? = nil) { (self.differences, self.next) = (differences, next) }
+    package init(differences: [KeyDifference] = [], next: [UInt8]? = nil) {
+        self.differences = differences
+        self.next = next
+     }
 }
 
 /// A place in the sequence of the selected changes.
@@ -75,7 +84,10 @@ package struct ChangeCursor: Equatable, Sendable {
     /// The number of selected changes of the next entry that have been read. It means the same only on the same member.
     package var skip: Int
 
-    package init(after: UInt64, skip: Int = 0) { (self.after, self.skip) = (after, skip) }
+    package init(after: UInt64, skip: Int = 0) {
+        self.after = after
+        self.skip = skip
+     }
 }
 
 /// The size of a page. A page has at least one item, whatever its size.
@@ -83,7 +95,10 @@ package struct PageLimit: Sendable {
     package let items: Int
     package let bytes: Int
 
-    package init(items: Int = 1000, bytes: Int = 4 << 20) { (self.items, self.bytes) = (max(1, items), bytes) }
+    package init(items: Int = 1000, bytes: Int = 4 << 20) {
+        self.items = max(1, items)
+        self.bytes = bytes
+     }
 }
 
 extension [RetainedWindow] {

@@ -7,7 +7,10 @@ package struct UsageReport: Equatable, Sendable {
         /// The sizes of the keys and their current values.
         package var bytes: Int64
 
-        package init(keys: Int64 = 0, bytes: Int64 = 0) { (self.keys, self.bytes) = (keys, bytes) }
+        package init(keys: Int64 = 0, bytes: Int64 = 0) {
+            self.keys = keys
+            self.bytes = bytes
+         }
 
         package mutating func add(_ other: Amount) {
             keys = Int64(clamping: Int128(keys) + Int128(other.keys))
@@ -46,7 +49,8 @@ package struct PrefixUsage: Sendable {
     ///   - depth: The number of path components after the prefix that name a group.
     ///   - maxGroups: The number of groups in the report.
     package init(prefix: [UInt8], depth: Int = 1, maxGroups: Int = 1000) {
-        (self.depth, self.maxGroups) = (max(1, depth), min(max(1, maxGroups), 100_000))
+        self.depth = max(1, depth)
+        self.maxGroups = min(max(1, maxGroups), 100_000)
         usage = UsageReport(prefix: prefix, groups: [])
     }
 
@@ -84,7 +88,8 @@ package struct PrefixUsage: Sendable {
     /// A slash directly after the prefix ends no component, so `/app` and `/app/` give the same groups.
     private func nameLength(of key: [UInt8]) -> Int {
         let end = min(key.count, usage.prefix.count + Self.maxNameBytes)
-        var (length, components) = (usage.prefix.count + 1, 0)
+        var length = usage.prefix.count + 1
+        var components = 0
         while length < end, components < depth {
             if key[length] == UInt8(ascii: "/") { components += 1 }
             length += 1

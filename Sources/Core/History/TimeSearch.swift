@@ -6,7 +6,11 @@ package struct ClockStep: Equatable, Sendable {
     /// Negative if the clock was set back.
     package let size: Int64
 
-    package init(index: UInt64, time: Int64, size: Int64) { (self.index, self.time, self.size) = (index, time, size) }
+    package init(index: UInt64, time: Int64, size: Int64) {
+        self.index = index
+        self.time = time
+        self.size = size
+     }
 }
 
 /// The reason why a time names no single state, and the states to choose from.
@@ -21,7 +25,10 @@ package struct UnclearTime: Equatable, Codable, Sendable {
     /// Log indexes in ascending order.
     package let choices: [UInt64]
 
-    package init(_ reason: Reason, choices: [UInt64]) { (self.reason, self.choices) = (reason, choices) }
+    package init(_ reason: Reason, choices: [UInt64]) {
+        self.reason = reason
+        self.choices = choices
+     }
 }
 
 /// Resolves a time to a log index, for all commands and sources. See "Naming a moment" in docs/history.md.
@@ -83,7 +90,8 @@ package struct TimeSearch {
         let doubts: [Correction] = steps.filter { !paired.contains($0.index) && readings[0].isInDoubt($0) }
             .map { (0..<$0.index, Int128($0.size)) }
         if !doubts.isEmpty { try read(with: reversals + doubts) }
-        var (found, hasEarlierEntry) = ([UInt64?](), false)
+        var found = [UInt64?]()
+        var hasEarlierEntry = false
         for var search in readings {
             if search.peak == nil { search.crossings.append(last) }
             for index in search.crossings.prefix(maxChoices) where !found.contains(index) { found.append(index) }

@@ -16,13 +16,15 @@ struct CompareCursor {
             let needsValue = if case .value = compare.subject { true } else { false }
             var holds = true
             rest = try view.visit(rest ?? compare.range, at: revision, withValues: needsValue) { state in
-                (hasSeenKey, holds) = (true, compare.holds(for: state))
+                hasSeenKey = true
+                holds = compare.holds(for: state)
                 return holds
             }
             guard holds else { return false }
             guard rest == nil else { return nil }
             guard hasSeenKey || !needsValue && compare.holds(for: KeyValue(key: [])) else { return false }
-            (compares, hasSeenKey) = (compares.dropFirst(), false)
+            compares = compares.dropFirst()
+            hasSeenKey = false
             if view.shouldYield { return nil }
         }
         return true

@@ -15,7 +15,9 @@ package struct LargeDeletion: Equatable, Sendable {
     package let count: Int64
 
     package init(range: KeyRange, revision: Int64, count: Int64) {
-        (self.range, self.revision, self.count) = (range, revision, count)
+        self.range = range
+        self.revision = revision
+        self.count = count
     }
 }
 
@@ -29,6 +31,9 @@ package struct RevisionCursor: Equatable, Sendable {
     package let key: [UInt8]
 
     package init(revision: Int64, change: Int64, deletionEnd: Int64 = 0, key: [UInt8] = []) {
-        (self.revision, self.change, self.deletionEnd, self.key) = (revision, change, deletionEnd, key)
+        self.revision = revision
+        self.change = change
+        self.deletionEnd = deletionEnd
+        self.key = key
     }
 }

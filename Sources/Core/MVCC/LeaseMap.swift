@@ -54,7 +54,8 @@ package struct LeaseMap<Value: Sendable>: Sendable {
     @inlinable mutating func insert(_ element: Element, _ chunk: Int, _ offset: Int) {
         storedCount += 1
         if chunks.isEmpty {
-            (chunks, starts) = ([[element]], [.min])
+            chunks = [[element]]
+            starts = [.min]
         } else if chunks[chunk].count < Self.maxChunkCount {
             chunks[chunk].insert(element, at: offset)
         } else if chunk == chunks.count - 1, offset == Self.maxChunkCount {

@@ -7,7 +7,8 @@ package struct LeaseTable: Sendable {
         package var deadline: Int64
 
         package init(seconds: Int64, deadline: Int64 = LeaseCheckpoint.reset) {
-            (self.seconds, self.deadline) = (seconds, deadline)
+            self.seconds = seconds
+            self.deadline = deadline
         }
     }
 

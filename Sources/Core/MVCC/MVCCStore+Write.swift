@@ -46,7 +46,9 @@ extension MVCCStore {
 
     /// Validates a transaction before any of it is applied, so that no rollback is needed. Puts are checked first, as in etcd.
     private func txnError(of txn: Txn, _ branches: Branches) throws(Table.Failure) -> MVCCError? {
-        var (branches, rangeError, keptBytes) = (branches, MVCCError?.none, 0)
+        var branches = branches
+        var rangeError = MVCCError?.none
+        var keptBytes = 0
         return try putError(.txn(txn), &branches, &rangeError, &keptBytes) ?? rangeError
     }
 
@@ -110,12 +112,14 @@ extension MVCCStore {
 
     /// The result is incomplete, and must be discarded, if `allowance` is exceeded afterwards.
     private func readRange(_ request: RangeRequest, _ allowance: inout ResponseAllowance) throws(Table.Failure) -> RangeResult {
-        var (cursor, result) = (RangeCursor(request, at: nil), RangeResult())
+        var cursor = RangeCursor(request, at: nil)
+        var result = RangeResult()
         while !cursor.isFinished, !allowance.isExceeded {
             var limit = RangeLimit.page
             let page = try cursor.advance(table, &limit)
             result.keyValues.append(contentsOf: page.keyValues)
-            (result.count, result.hasMore) = (page.count, page.hasMore)
+            result.count = page.count
+            result.hasMore = page.hasMore
             allowance.spend(bytes: page.keyValues.bytes)
             if cursor.candidateBytes > allowance.bytesLeft { allowance.markExceeded() }
         }

@@ -33,7 +33,8 @@ extension MVCCTable {
         throws(Failure)
         -> [KeyValue]
     {
-        var (states, remaining) = ([KeyValue](), limit)
+        var states = [KeyValue]()
+        var remaining = limit
         _ = try visit(range, at: revision, withValues: withValues) { state in
             states.append(state)
             remaining.subtract(state)
@@ -45,7 +46,8 @@ extension MVCCTable {
     package func count(in range: KeyRange, at revision: Int64?) throws(Failure) -> Int64 {
         var request = RangeRequest(range)
         request.isCountOnly = true
-        var (cursor, page) = (RangeCursor(request, at: revision), RangeLimit.none)
+        var cursor = RangeCursor(request, at: revision)
+        var page = RangeLimit.none
         return try cursor.advance(self, &page).count
     }
 
@@ -62,7 +64,10 @@ package struct RangeLimit: Sendable {
     /// The limit for one step of a cursor.
     package static let page = RangeLimit(keys: 4096, bytes: 1 << 20)
 
-    package init(keys: Int = .max, bytes: Int = .max) { (self.keys, self.bytes) = (keys, bytes) }
+    package init(keys: Int = .max, bytes: Int = .max) {
+        self.keys = keys
+        self.bytes = bytes
+     }
 
     package var isExhausted: Bool { keys <= 0 || bytes <= 0 }
 

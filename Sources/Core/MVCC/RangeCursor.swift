@@ -19,7 +19,8 @@ struct RangeCursor {
 
     /// - Precondition: The revision can be read.
     init(_ request: RangeRequest, at revision: Int64?) {
-        (self.request, self.revision) = (request, request.revision > 0 ? request.revision : revision)
+        self.request = request
+        self.revision = request.revision > 0 ? request.revision : revision
         limit = request.limit > 0 ? Int(request.limit) : .max
         guard !request.range.isEmpty else { return }
         if !isSingleKey, request.isCountOnly || request.isInKeyOrder { uncounted = [request.range] }
@@ -51,7 +52,8 @@ struct RangeCursor {
         }
         if unscanned == nil, !candidates.isEmpty { result.keyValues = try loadCandidates(view, &page) }
         returnedKeys += result.keyValues.count
-        (result.count, result.hasMore) = (count, matches > limit)
+        result.count = count
+        result.hasMore = matches > limit
         return result
     }
 

@@ -24,7 +24,9 @@ package final class ReadCursor {
 
     /// - Precondition: No branch of `operation` contains a put or a deletion.
     package init(_ operation: Operation, client: [UInt8] = [], isNewRequest: Bool = false) {
-        (self.operation, self.client, self.isNewRequest) = (operation, client, isNewRequest)
+        self.operation = operation
+        self.client = client
+        self.isNewRequest = isNewRequest
     }
 
     package var hasBegun: Bool { revisions != nil }
@@ -32,7 +34,9 @@ package final class ReadCursor {
     /// Gives the read its revision, unless it has one.
     package func begin(at revisions: ReadableRevisions) {
         if hasBegun { return }
-        (self.revisions, oldestRevision, isNewRequest) = (revisions, revisions.current, false)
+        oldestRevision = revisions.current
+        self.revisions = revisions
+        isNewRequest = false
         operation.visitRanges { _, request in
             guard let request, request.revision > 0, revisions.error(of: request) == nil else { return }
             oldestRevision = min(oldestRevision, request.revision)
@@ -41,13 +45,18 @@ package final class ReadCursor {
 
     /// Takes the place of a step if the rows of `oldestRevision` are gone. The next step begins at a new revision.
     package func restart() -> ReadPage {
-        (revisions, pin, range, comparison, branches) = (nil, nil, nil, nil, [])
+        revisions = nil
+        pin = nil
+        range = nil
+        comparison = nil
+        branches = []
         return ReadPage(pieces: [.restart])
     }
 
     /// - Precondition: The read has begun, and has not ended.
     package func step<View: MVCCView>(_ view: View) throws(View.Failure) -> Result<ReadPage, MVCCError> {
-        var (page, limit) = (ReadPage(), pageLimit)
+        var page = ReadPage()
+        var limit = pageLimit
         var isIdle: Bool { range == nil && comparison == nil && branches.isEmpty }
         if isIdle, let error = start(operation) { return .failure(error) }
         repeat {

@@ -21,6 +21,8 @@ package struct MemberProgram: Equatable, Sendable {
     package var latestFormat: Int
 
     package init(release: String = "", etcdVersion: String, latestFormat: Int = FormatVersion.latest) {
-        (self.release, self.etcdVersion, self.latestFormat) = (release, etcdVersion, latestFormat)
+        self.release = release
+        self.etcdVersion = etcdVersion
+        self.latestFormat = latestFormat
     }
 }

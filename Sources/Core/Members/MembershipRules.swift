@@ -71,8 +71,11 @@ package enum MembershipRules {
         let (id, peerURLs): (MemberID, [String])
         switch change {
         case .add(let member) where !members.contains(where: { $0.id == member.id }):
-            (id, peerURLs) = (member.id, member.peerURLs)
-        case .update(let member, let urls): (id, peerURLs) = (member, urls)
+            id = member.id
+            peerURLs = member.peerURLs
+        case .update(let member, let urls):
+            id = member
+            peerURLs = urls
         case .add, .remove, .publish, .clusterVersion, .format, .alarm: return nil
         }
         let others = members.filter { $0.id != id && !$0.isRemoved }.flatMap(\.peerURLs).map { CanonicalHost.canonical(url: $0) }

@@ -18,7 +18,9 @@ package struct BcryptHash: Equatable, Sendable {
     package static let saltBytes = 16
     /// bcrypt ignores the rest of a password.
     private static let maxPasswordBytes = 72
-    private static let (prefixLength, saltLength, keyLength) = (7, 22, 31)
+    private static let prefixLength = 7
+    private static let saltLength = 22
+    private static let keyLength = 31
     private static let alphabet = Set("./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789".utf8)
 
     /// Returns nil unless `text` is a well-formed bcrypt hash.
@@ -29,7 +31,8 @@ package struct BcryptHash: Equatable, Sendable {
             text.dropFirst(Self.prefixLength).allSatisfy(Self.alphabet.contains),
             let cost = Int(String(decoding: text[4...5], as: UTF8.self)), Self.costs.contains(cost)
         else { return nil }
-        (self.text, self.cost) = (text, cost)
+        self.text = text
+        self.cost = cost
     }
 
     /// Hashes a password. Returns nil for a password that bcrypt cannot represent, and if the library fails.

@@ -2,7 +2,8 @@
 package enum Spelling {
     /// The Levenshtein distance, or `Int.max` if the lengths differ by more than 2, so that very long names cost no time.
     package static func distance(_ left: String, _ right: String) -> Int {
-        let (left, right) = (Array(left), Array(right))
+        let left = Array(left)
+        let right = Array(right)
         guard abs(left.count - right.count) <= 2 else { return .max }
         var previous = Array(0...right.count)
         for (row, one) in left.enumerated() {

@@ -26,7 +26,8 @@ package final class BackgroundPool: TaskExecutor, @unchecked Sendable {
         let run: @Sendable () -> Void
 
         init(interrupt: @escaping @Sendable () -> Void, run: @escaping @Sendable () -> Void) {
-            (self.interrupt, self.run) = (interrupt, run)
+            self.interrupt = interrupt
+            self.run = run
         }
     }
 
@@ -40,7 +41,9 @@ package final class BackgroundPool: TaskExecutor, @unchecked Sendable {
     private var isStopped = false
 
     package init(name: String, maxThreads: Int, isLowPriority: Bool = false) {
-        (self.name, self.maxThreads, self.isLowPriority) = (name, maxThreads, isLowPriority)
+        self.name = name
+        self.maxThreads = maxThreads
+        self.isLowPriority = isLowPriority
     }
 
     /// Call it when the process starts, while threads can be had.

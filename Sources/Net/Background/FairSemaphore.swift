@@ -35,13 +35,17 @@ package final class FairSemaphore: Sendable {
 
     /// - Parameter reserve: Further permits, each for a host that has no other. One host then cannot keep the others waiting with
     ///   operations that take long.
-    package init(limit: Int, reserve: Int = 0) { (self.limit, self.reserve) = (limit, reserve) }
+    package init(limit: Int, reserve: Int = 0) {
+        self.limit = limit
+        self.reserve = reserve
+     }
 
     package var hasWaiters: Bool { state.withLockedValue { $0.waiting.count > 0 } }
 
     /// - Parameter onGrant: Called on `loop` in a later tick, unless the permit is granted at once or released first.
     package func acquire(from address: [UInt8], on loop: any EventLoop, orLater onGrant: @escaping (Permit) -> Void) -> Permit {
-        let (permit, host) = (Permit(), Queue.host(of: address))
+        let permit = Permit()
+        let host = Queue.host(of: address)
         let grant: () -> Void = { [weak permit] in
             if let permit, let onGrant = permit.onGrant.take() { onGrant(permit) }
         }

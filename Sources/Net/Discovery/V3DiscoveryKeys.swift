@@ -47,7 +47,8 @@ actor V3DiscoveryKeys: DiscoveryRegistry {
 
     func register(_ id: String, _ value: String) async throws -> Bool {
         var request = Etcdserverpb_PutRequest()
-        (request.key, request.value) = (.init("\(prefix)/members/\(id)".utf8), .init(value.utf8))
+        request.key = .init("\(prefix)/members/\(id)".utf8)
+        request.value = .init(value.utf8)
         _ = try await call(.put, request)
         return true
     }
@@ -60,7 +61,8 @@ actor V3DiscoveryKeys: DiscoveryRegistry {
 
     private func range(_ key: String, end: String = "") async throws -> [Mvccpb_KeyValue] {
         var request = Etcdserverpb_RangeRequest()
-        (request.key, request.rangeEnd) = (.init(key.utf8), .init(end.utf8))
+        request.key = .init(key.utf8)
+        request.rangeEnd = .init(end.utf8)
         return try await call(.range, request).kvs
     }
 

@@ -32,7 +32,10 @@ final class AcceptedConnection: ChannelDuplexHandler, RemovableChannelHandler {
     /// Whole seconds since the last received byte. Bytes of the handshake do not reset it, because its timeout is a total.
     private(set) var silentSeconds = 0
 
-    init(links: PeerLinks, expecting member: MemberID? = nil) { (self.links, expected) = (links, member) }
+    init(links: PeerLinks, expecting member: MemberID? = nil) {
+        self.links = links
+        expected = member
+     }
 
     var isForMessages: Bool {
         if case .messages = phase { true } else { false }

@@ -103,7 +103,8 @@ final class DialedConnection: ChannelInboundHandler {
     private func setOptions(of channel: any Channel) throws {
         guard handshake.purpose == .messages else { return }
         // Bytes in the channel's and the kernel's buffers cannot be overtaken by a heartbeat, so keep the unsent part small.
-        let (options, high) = (channel.syncOptions, PeerLimits.maxUnsentBytes)
+        let options = channel.syncOptions
+        let high = PeerLimits.maxUnsentBytes
         try options?.setOption(.writeBufferWaterMark, value: .init(low: high / 2, high: high))
         guard channel.localAddress?.port != nil else { return }
         try options?.setOption(.tcpOption(.notSentLowWater), value: high)

@@ -11,7 +11,10 @@ package struct PeerIdentity: Equatable, Sendable {
     package var importID: UInt64
 
     package init(cluster: ClusterID, member: MemberID, program: MemberProgram, importID: UInt64 = 0) {
-        (self.cluster, self.member, self.program, self.importID) = (cluster, member, program, importID)
+        self.cluster = cluster
+        self.member = member
+        self.program = program
+        self.importID = importID
     }
 }
 

@@ -107,7 +107,10 @@ extension PeerLink {
     func dropQueuedMessages() {
         statistics.messagesDropped += UInt64(sendQueue.messages)
         sendQueue.removeAll()
-        (unsentBytes, silentSeconds, acceptedAtLastCheck, hadBacklog) = (0, 0, 0, false)
+        unsentBytes = 0
+        silentSeconds = 0
+        acceptedAtLastCheck = 0
+        hadBacklog = false
     }
 
     func handleFrame(_ kind: FrameKind, _ body: [UInt8], on connection: DialedConnection) {
@@ -127,7 +130,8 @@ extension PeerLink {
         let unsent = open.unsentBytes
         let accepted = open.writtenBytes - unsent
         silentSeconds = hadBacklog && accepted > acceptedAtLastCheck ? 0 : silentSeconds + 1
-        (acceptedAtLastCheck, hadBacklog) = (accepted, unsent > 0)
+        acceptedAtLastCheck = accepted
+        hadBacklog = unsent > 0
         if silentSeconds > links.limits.idleTimeoutSeconds { return open.end(.broken("the peer stopped responding")) }
         sendTime()
         open.write(Frame.wrap(.ping) { $0.write(NIODeadline.now().uptimeNanoseconds) })

@@ -231,7 +231,8 @@ final class PeerLink: DialedConnectionOwner {
         isClosed = true
         becomeIdle()
         offerDelay?.cancel()
-        (offerDelay, offers) = (nil, [:])
+        offerDelay = nil
+        offers = [:]
         dropQueuedMessages()
         incoming.take()?.close()
     }

@@ -88,7 +88,10 @@ struct PeerSendQueue {
 
     mutating func removeAll() {
         batch.removeAll(keepingUpTo: PeerLimits.maxRetainedBatchBytes)
-        (batchMessages, bulk, offset, bulkBytes) = (0, [], 0, 0)
+        batchMessages = 0
+        bulk = []
+        offset = 0
+        bulkBytes = 0
     }
 }
 

@@ -133,7 +133,8 @@ final class MemberConnection: ChannelInboundHandler {
     }
 
     private func deliver() {
-        let (received, delegate) = (update, delegate)
+        let received = update
+        let delegate = delegate
         update = ResponseUpdate()
         if received.isEnd {
             // Later events on the connection do not belong to this response.

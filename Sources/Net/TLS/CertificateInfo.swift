@@ -33,7 +33,10 @@ package struct CertificateInfo: Sendable, Equatable {
         subject: DistinguishedName, issuer: [UInt8], serial: ArraySlice<UInt8>, notBefore: Int, notAfter: Int,
         names: [GeneralName]
     ) {
-        (self.issuer, self.serial, self.notBefore, self.notAfter) = (issuer, Self.normalizedSerial(serial), notBefore, notAfter)
+        self.issuer = issuer
+        self.serial = Self.normalizedSerial(serial)
+        self.notBefore = notBefore
+        self.notAfter = notAfter
         self.subject = subject.isEmpty ? "(no subject)" : subject.description
         commonName = subject.flatMap { $0 }.last { $0.type == .RDNAttributeType.commonName }.flatMap { String($0.value) } ?? ""
         dnsNames = names.compactMap { if case .dnsName(let name) = $0 { name } else { nil } }

@@ -16,7 +16,8 @@ package struct CipherSuite: Sendable, Equatable {
         // Go also has the ChaCha20 suites under their names from before RFC 7905.
         let standardName = name.hasSuffix("_WITH_CHACHA20_POLY1305") ? name + "_SHA256" : name
         guard let kind = Self.names.first(where: { $0.value.contains(standardName) })?.key else { return nil }
-        (self.name, self.kind) = (standardName, kind)
+        self.name = standardName
+        self.kind = kind
     }
 
     private static let names: [Kind: Set<String>] = [

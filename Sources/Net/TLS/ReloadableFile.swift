@@ -32,7 +32,8 @@ struct ReloadableFile<Value: Sendable>: Sendable {
         guard force || stamps != self.stamps else { return .unchanged }
         do throws(TLSError) {
             value = try read()
-            (self.stamps, lastFailure) = (stamps, nil)
+            self.stamps = stamps
+            lastFailure = nil
             return .reloaded
         } catch {
             let reason = error.description

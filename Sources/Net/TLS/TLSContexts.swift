@@ -17,7 +17,9 @@ struct TLSContexts: Sendable {
     static var system: TLSContexts { TLSContexts(TLSSettings(), .system, nil) }
 
     private init(_ settings: TLSSettings, _ trustRoots: TrustRoots, _ revocations: RevocationList?) {
-        (self.trustRoots, self.revocations, verifier) = (trustRoots, revocations, ChainVerifier(trustRoots, revocations))
+        self.trustRoots = trustRoots
+        self.revocations = revocations
+        verifier = ChainVerifier(trustRoots, revocations)
         var client = TLSConfiguration.makeClientConfiguration()
         // `ChainVerifier` has the trust anchors and checks the host name. NIOSSL would also accept the common name, unlike Go.
         client.trustRoots = .certificates([])
@@ -29,7 +31,8 @@ struct TLSContexts: Sendable {
     /// - Throws: If NIOSSL rejects the combination of files that are each valid on their own.
     init(_ settings: TLSSettings, _ files: CertificateFiles) throws(TLSError) {
         self.init(settings, files.trustRoots, files.revocations)
-        (leaf, clientLeaf) = (files.keyPair?.leaf, files.clientKeyPair?.leaf)
+        leaf = files.keyPair?.leaf
+        clientLeaf = files.clientKeyPair?.leaf
         if let keyPair = files.clientKeyPair ?? files.keyPair {
             clientConfiguration.certificateChain = keyPair.chain.map { .certificate($0) }
             clientConfiguration.privateKey = .privateKey(keyPair.key)

@@ -205,7 +205,11 @@ package final class TLSPolicy: Sendable {
             do throws(TLSError) {
                 if outcome.renewed != nil, let files {
                     let contexts = try TLSContexts(settings, files)
-                    state.withLock { ($0.contexts, $0.clients, $0.renewals) = (contexts, [:], $0.renewals + 1) }
+                    state.withLock {
+                        $0.renewals = $0.renewals + 1
+                        $0.contexts = contexts
+                        $0.clients = [:]
+                     }
                 }
             } catch {
                 outcome = ReloadOutcome(failure: error.description)

@@ -45,6 +45,8 @@ package struct FeatureGateState: Equatable, Sendable {
     let isEnabled: Bool
 
     package init(name: String, isBeta: Bool, isEnabled: Bool) {
-        (self.name, self.isBeta, self.isEnabled) = (name, isBeta, isEnabled)
+        self.name = name
+        self.isBeta = isBeta
+        self.isEnabled = isEnabled
     }
 }

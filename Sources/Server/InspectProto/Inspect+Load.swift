@@ -21,7 +21,8 @@ extension Inspect {
             groups =
                 report.groups.map { Group(prefix: Data($0.prefix), keys: $0.amount.keys, bytes: $0.amount.bytes) }
                 + [Group(prefix: nil, keys: report.other.keys, bytes: report.other.bytes)]
-            (self.next, self.isFiltered) = (next.map { Data($0) }, isFiltered)
+            self.next = next.map { Data($0) }
+            self.isFiltered = isFiltered
         }
 
         package func add(to usage: inout PrefixUsage) {
@@ -42,7 +43,10 @@ extension Inspect {
             package let text: Data?
 
             package init(_ space: KeySpace, _ text: [UInt8]) { self.init(api: space.rawValue, text: Data(text)) }
-            fileprivate init(api: UInt8, text: Data?) { (self.api, self.text) = (api, text) }
+            fileprivate init(api: UInt8, text: Data?) {
+                self.api = api
+                self.text = text
+             }
         }
 
         package struct Counts: Codable, Sendable {
@@ -59,7 +63,8 @@ extension Inspect {
             package var requests: Int64 { Self.sum(reads, writes) }
 
             package mutating func add(_ other: Counts) {
-                (reads, writes) = (Self.sum(reads, other.reads), Self.sum(writes, other.writes))
+                reads = Self.sum(reads, other.reads)
+                writes = Self.sum(writes, other.writes)
                 writtenBytes = Self.sum(writtenBytes, other.writtenBytes)
             }
 
@@ -70,7 +75,10 @@ extension Inspect {
             package let name: Name
             package let counts: Counts
 
-            package init(_ name: Name, _ counts: Counts) { (self.name, self.counts) = (name, counts) }
+            package init(_ name: Name, _ counts: Counts) {
+                self.name = name
+                self.counts = counts
+             }
         }
 
         package let origin: Origin
@@ -78,7 +86,9 @@ extension Inspect {
         package let clients: [Row]
 
         package init(_ origin: Origin, prefixes: [Row], clients: [Row]) {
-            (self.origin, self.prefixes, self.clients) = (origin, prefixes, clients)
+            self.origin = origin
+            self.prefixes = prefixes
+            self.clients = clients
         }
 
         /// Sums rows of the same name. Returns the busiest ones in order, followed by the sum of the others for each API.

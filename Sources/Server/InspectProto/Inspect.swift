@@ -62,7 +62,9 @@ package enum Inspect {
         package init() {}
 
         package init(_ keys: KeySelection) {
-            (key, rangeEnd, subtree) = (Data(keys.range.start), Data(keys.range.rangeEnd), keys.subtree.map { Data($0) })
+            key = Data(keys.range.start)
+            rangeEnd = Data(keys.range.rangeEnd)
+            subtree = keys.subtree.map { Data($0) }
         }
 
         package init(_ moment: Moment) {
@@ -117,10 +119,14 @@ package enum Inspect {
             _ origin: Origin, isRecording: Bool, current: HistoryPosition, windows: [RetainedWindow], problems: [String],
             archiver: ArchiverStatus
         ) {
-            (allowedBytes, isLimitedBySize) = (archiver.allowedBytes, archiver.isLimitedBySize)
+            allowedBytes = archiver.allowedBytes
+            isLimitedBySize = archiver.isLimitedBySize
             bytesNeededForBase = archiver.bytesNeededForBase
-            (self.origin, self.isRecording, self.current) = (origin, isRecording, current)
-            (self.windows, self.problems) = (windows, problems)
+            self.origin = origin
+            self.isRecording = isRecording
+            self.current = current
+            self.windows = windows
+            self.problems = problems
         }
     }
 
@@ -128,7 +134,10 @@ package enum Inspect {
         package let origin: Origin
         package let status: ForgetStatus
 
-        package init(_ origin: Origin, _ status: ForgetStatus) { (self.origin, self.status) = (origin, status) }
+        package init(_ origin: Origin, _ status: ForgetStatus) {
+            self.origin = origin
+            self.status = status
+         }
     }
 
     /// As in `UpgradeStatus`.
@@ -142,7 +151,10 @@ package enum Inspect {
             package let latestFormat: Int?
 
             package init(id: UInt64, name: String, release: String?, latestFormat: Int?) {
-                (self.id, self.name, self.release, self.latestFormat) = (String(id, radix: 16), name, release, latestFormat)
+                self.id = String(id, radix: 16)
+                self.name = name
+                self.release = release
+                self.latestFormat = latestFormat
             }
         }
 
@@ -152,7 +164,10 @@ package enum Inspect {
         package let obstacles: [String]
 
         package init(format: Int, target: Int, members: [Member], obstacles: [String]) {
-            (self.format, self.target, self.members, self.obstacles) = (format, target, members, obstacles)
+            self.format = format
+            self.target = target
+            self.members = members
+            self.obstacles = obstacles
         }
     }
 
@@ -168,8 +183,11 @@ package enum Inspect {
         package let ttlTime: Int64
 
         package init(cluster: UInt64, member: UInt64, peers: [Peer], time: Int64, ttlTime: Int64) {
-            (self.time, self.ttlTime) = (time, ttlTime)
-            (self.cluster, self.member, self.peers) = (cluster, member, peers)
+            self.time = time
+            self.ttlTime = ttlTime
+            self.cluster = cluster
+            self.member = member
+            self.peers = peers
         }
     }
 
@@ -177,7 +195,10 @@ package enum Inspect {
         package var member: UInt64
         package var clientURLs: [String]
 
-        package init(member: UInt64, clientURLs: [String]) { (self.member, self.clientURLs) = (member, clientURLs) }
+        package init(member: UInt64, clientURLs: [String]) {
+            self.member = member
+            self.clientURLs = clientURLs
+         }
     }
 
     /// A page of changes, in the order in which they happened. It may be empty although more follow.
@@ -194,7 +215,9 @@ package enum Inspect {
         package init(_ changes: [KeyChange], after: UInt64, skip: Int, isFiltered: Bool, isPacked: Bool) {
             self.changes = isPacked ? [] : changes.map(Change.init)
             packed = isPacked ? Data(PackedChanges.encode(changes)) : nil
-            (self.after, self.skip, self.isFiltered) = (after, skip, isFiltered)
+            self.after = after
+            self.skip = skip
+            self.isFiltered = isFiltered
         }
 
         /// Nil if they are malformed.
@@ -217,7 +240,8 @@ package enum Inspect {
                 change.before = difference.before
                 return Change(change)
             }
-            (next, self.isFiltered) = (page.next.map { Data($0) }, isFiltered)
+            next = page.next.map { Data($0) }
+            self.isFiltered = isFiltered
         }
 
         package func page(in space: KeySpace) -> DifferencePage {
@@ -245,7 +269,10 @@ package enum Inspect {
         package var current: HistoryPosition?
         package var unclearTime: UnclearTime?
 
-        package init(_ reason: Reason, _ message: String) { (self.reason, self.message) = (reason, message) }
+        package init(_ reason: Reason, _ message: String) {
+            self.reason = reason
+            self.message = message
+         }
 
         package static let denied = Failure(.denied, "permission denied; name a user who has the permission with --user")
 
@@ -285,7 +312,10 @@ package enum Inspect {
         private let ttlClockOffset: Int64?
 
         init(_ state: KeyState) {
-            (value, created, modified, expiration) = (Data(state.value), state.created, state.modified, state.expiration)
+            value = Data(state.value)
+            created = state.created
+            modified = state.modified
+            expiration = state.expiration
             version = state.version == 0 ? nil : state.version
             lease = state.lease == 0 ? nil : state.lease
             ttlClockOffset = state.ttlClockOffset == 0 ? nil : state.ttlClockOffset
@@ -313,9 +343,15 @@ package enum Inspect {
         private let after: State?
 
         package init(_ change: KeyChange) {
-            (key, index, revision, time) = (Data(change.key), change.index, change.revision, change.time)
-            (user, client, action) = (change.user.map { Data($0) }, Data(change.client), change.action)
-            (before, after) = (change.before.map(State.init), change.after.map(State.init))
+            key = Data(change.key)
+            index = change.index
+            revision = change.revision
+            time = change.time
+            user = change.user.map { Data($0) }
+            client = Data(change.client)
+            action = change.action
+            before = change.before.map(State.init)
+            after = change.after.map(State.init)
         }
 
         package func change(in space: KeySpace) -> KeyChange {

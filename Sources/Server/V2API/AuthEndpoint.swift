@@ -21,8 +21,11 @@ package final class AuthEndpoint {
         replica: any ReplicaBackend, clusterID: ClusterIDField, authenticator: Authenticator, loop: any EventLoop,
         budget: @escaping () -> MemoryBudget
     ) {
-        (self.replica, self.clusterID, self.authenticator) = (replica, clusterID, authenticator)
-        (self.loop, self.budget) = (loop, budget)
+        self.replica = replica
+        self.clusterID = clusterID
+        self.authenticator = authenticator
+        self.loop = loop
+        self.budget = budget
     }
 
     // MARK: Enabling and disabling

@@ -58,7 +58,8 @@ package final class KeysEndpoint {
             return reject(error, on: exchange)
         }
         guard replica.isV2AuthEnabled else { return perform(operation, request, path, as: nil, on: exchange) }
-        let (key, recursive) = (Array(rawKey()), KeysQuery.isRecursive(parameters))
+        let key = Array(rawKey())
+        let recursive = KeysQuery.isRecursive(parameters)
         if let verdict = authenticator.cachedVerdict(request, on: exchange) {
             return authorize(verdict, operation, request, path, key, recursive: recursive, on: exchange)
         }

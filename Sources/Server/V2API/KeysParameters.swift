@@ -20,7 +20,8 @@ struct KeysParameters {
     }
 
     mutating func add(_ text: Span<UInt8>) throws(FormEncoding.SyntaxError) {
-        var (offset, count) = (0, 0)
+        var offset = 0
+        var count = 0
         while let pair = try FormEncoding.nextPair(text, from: &offset) {
             count += 1
             if count > Self.maxPairs {

@@ -123,7 +123,10 @@ struct ListingWriter: ListingEncoding {
     private var open: [(created: UInt64, modified: UInt64)] = []
     private var isEmpty = true
 
-    init(now: V2Time, client: [UInt8] = []) { (self.now, self.client) = (now, client) }
+    init(now: V2Time, client: [UInt8] = []) {
+        self.now = now
+        self.client = client
+     }
 
     mutating func begin(_ directory: TreeNode?, at path: TreePath, into body: inout ByteBuffer) {
         self.directory = directory.map { ($0.created, $0.modified) }

@@ -28,13 +28,16 @@ package final class AutoCompaction {
         self.context = context
         self.retention = retention
         switch retention {
-        case .all, .revisions: (interval, checksPerRetention, checksPerCompaction) = (.minutes(5), 1, 1)
+        case .all, .revisions:
+            interval = .minutes(5)
+            checksPerRetention = 1
+            checksPerCompaction = 1
         case .seconds(let seconds):
             // A tenth of the retention period, or of an hour if that is shorter.
             let interval = max(1, min(seconds, 3600) / 10)
-            (self.interval, checksPerRetention, checksPerCompaction) = (
-                .seconds(interval), Int(clamping: max(1, seconds / interval)), 10
-            )
+            self.interval = .seconds(interval)
+            checksPerRetention = Int(clamping: max(1, seconds / interval))
+            checksPerCompaction = 10
         }
     }
 

@@ -47,7 +47,8 @@ package final class GRPCRouter: GRPCResponder {
 
     package func knownUser(of call: GRPCCall) -> [UInt8]? {
         guard let context = services?.context, context.publishHasUsers() else { return nil }
-        let (client, version) = (client(of: call), context.replica.authVersion)
+        let client = client(of: call)
+        let version = context.replica.authVersion
         if client.user?.version != version, !client.token.bytes.isEmpty {
             client.user = context.gate.knownUser(of: client.token.bytes, from: client.address).map { ($0, version) }
         }
@@ -112,7 +113,10 @@ package final class GRPCRouter: GRPCResponder {
             client = Client(ClientAddress.text(call.remoteAddress))
             call.responderState = client
         }
-        if token != client.token.text { (client.token, client.user) = ((token, Array(token.utf8)), nil) }
+        if token != client.token.text {
+            client.token = (token, Array(token.utf8))
+            client.user = nil
+         }
         return client
     }
 
@@ -121,7 +125,8 @@ package final class GRPCRouter: GRPCResponder {
         let caller = Caller(
             address: client.address, commonName: call.commonName, token: client.token.bytes,
             requiresLeader: call.hasLeader == "true")
-        (caller.apiVersion, caller.account) = (call.clientAPIVersion, call.account)
+        caller.apiVersion = call.clientAPIVersion
+        caller.account = call.account
         return caller
     }
 

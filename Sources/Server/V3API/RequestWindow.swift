@@ -9,7 +9,10 @@ final class RequestWindow {
     private final class Place {
         let window: RequestWindow, bytes: Int
 
-        init(_ window: RequestWindow, _ bytes: Int) { (self.window, self.bytes) = (window, bytes) }
+        init(_ window: RequestWindow, _ bytes: Int) {
+            self.window = window
+            self.bytes = bytes
+         }
         deinit { window.freeBytes += bytes }
     }
 

@@ -33,7 +33,8 @@ package final class ServiceContext {
         replica = backend
         kv = backend
         cluster = backend
-        (shared, traffic) = (hasher.shared, hasher.shared.traffic)
+        shared = hasher.shared
+        traffic = hasher.shared.traffic
         let jwt = settings.jwtProvider.map { JWTWorker($0, loop: loop, permits: hasher.shared.tokens) }
         authorizer = V3Authorizer(backend, hasher: hasher, jwt: jwt, policy: policy)
         gate = AccessGate(backend, authorizer: authorizer, hasher: hasher)

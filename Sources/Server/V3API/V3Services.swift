@@ -19,7 +19,10 @@ private final class CountingStream: RequestStream {
     private let handler: any RequestStream
     private let caller: Caller
 
-    init(_ handler: any RequestStream, _ caller: Caller) { (self.handler, self.caller) = (handler, caller) }
+    init(_ handler: any RequestStream, _ caller: Caller) {
+        self.handler = handler
+        self.caller = caller
+     }
 
     func receive(_ message: ByteBuffer) {
         caller.recordReceived(message)
@@ -76,7 +79,8 @@ package final class V3Services {
     }
 
     private func addKVAndWatch() {
-        let (context, kv) = (context, KVService(context))
+        let kv = KVService(context)
+        let context = context
         add(
             "KV/Range", ["kv/range"], .v3KeysAsUser, .of(Etcdserverpb_RangeRequest.self, Etcdserverpb_RangeResponse.self),
             .throwing(kv.range))
@@ -99,7 +103,8 @@ package final class V3Services {
     }
 
     private func addLeases() {
-        let (context, lease) = (context, LeaseService(context))
+        let lease = LeaseService(context)
+        let context = context
         add(
             "Lease/LeaseGrant", ["lease/grant"], .v3KeysAsUser,
             .of(Etcdserverpb_LeaseGrantRequest.self, Etcdserverpb_LeaseGrantResponse.self), .throwing(lease.grant))
@@ -119,7 +124,9 @@ package final class V3Services {
     }
 
     private func addCluster() {
-        let (context, cluster, maintenance) = (context, ClusterService(context), MaintenanceService(context))
+        let cluster = ClusterService(context)
+        let maintenance = MaintenanceService(context)
+        let context = context
         add("Cluster/MemberList", ["cluster/member/list"], .clusterInfo(.v3), Etcdserverpb_MemberListResponse.self, cluster.list)
         add("Cluster/MemberAdd", ["cluster/member/add"], .root(.local), Etcdserverpb_MemberAddResponse.self, cluster.add)
         add(
@@ -150,7 +157,8 @@ package final class V3Services {
     }
 
     private func addAuth() {
-        let (auth, root) = (AuthService(context), AuthService.accessRule)
+        let auth = AuthService(context)
+        let root = AuthService.accessRule
         add("Auth/AuthEnable", ["auth/enable"], root, Etcdserverpb_AuthEnableResponse.self, auth.enable)
         add("Auth/AuthDisable", ["auth/disable"], root, Etcdserverpb_AuthDisableResponse.self, auth.disable)
         add("Auth/AuthStatus", ["auth/status"], .anyone, Etcdserverpb_AuthStatusResponse.self, auth.status)
@@ -177,7 +185,9 @@ package final class V3Services {
     }
 
     private func addConcurrency() {
-        let (context, lock, election) = (context, LockService(context), ElectionService(context))
+        let lock = LockService(context)
+        let election = ElectionService(context)
+        let context = context
         add("Lock/Lock", ["lock/lock"], .v3KeysAsUser, V3lockpb_LockResponse.self, lock.lock)
         add("Lock/Unlock", ["lock/unlock"], .v3KeysAsUser, V3lockpb_UnlockResponse.self, lock.unlock)
         add("Election/Campaign", ["election/campaign"], .v3KeysAsUser, V3electionpb_CampaignResponse.self, election.campaign)
@@ -280,7 +290,8 @@ package final class V3Services {
         _ message: ByteBuffer, _ caller: Caller, _ authorizer: V3Authorizer, _ serve: @escaping V3Method.Serve,
         _ completion: @escaping UnaryCompletion
     ) {
-        var (isImmediate, isRejected) = (true, false)
+        var isImmediate = true
+        var isRejected = false
         serve(message, caller) { result in
             if isImmediate, case .failure(let error) = result, error.mayBeStale { isRejected = true } else { completion(result) }
         }

@@ -27,7 +27,9 @@ enum AuthBuckets {
     private static func records<Message: SwiftProtobuf.Message, Record>(
         in bucket: String, of file: BoltFile, _ convert: (AuthName, Message) -> Record
     ) throws(StorageError) -> [Record] {
-        var (pairs, records, previous) = (try file.pairs(in: bucket), [Record](), AuthName())
+        var pairs = try file.pairs(in: bucket)
+        var records = [Record]()
+        var previous = AuthName()
         while let pair = try pairs.next() {
             guard previous.lexicographicallyPrecedes(pair.key) else {
                 throw .corrupted(file: file.path, location: "bucket \(bucket)", reason: "the names are not in order")
@@ -40,7 +42,8 @@ enum AuthBuckets {
 
     /// etcd can hold one range twice in a role, and revokes both at once. Here a range appears once.
     private static func merged(_ grants: [RangePermission]) -> [RangePermission] {
-        var (result, positions) = ([RangePermission](), [KeyRange: Int]())
+        var result = [RangePermission]()
+        var positions = [KeyRange: Int]()
         for grant in grants.sorted(by: { $0.range.start.lexicographicallyPrecedes($1.range.start) }) {
             if let position = positions[grant.range] {
                 if result[position].kind != grant.kind { result[position].kind = .readWrite }
@@ -66,7 +69,8 @@ enum AuthBuckets {
         file.endBucket("authRoles")
         for user in store.users {
             var message = Etcdfiles_User()
-            (message.name, message.password) = (Data(user.name), Data(user.password ?? []))
+            message.name = Data(user.name)
+            message.password = Data(user.password ?? [])
             message.roles = user.roles.map { Data($0) }
             message.options.noPassword = user.password == nil
             file.put(user.name, try encode(message))
@@ -92,6 +96,7 @@ extension Authpb_Permission {
         guard !range.start.isEmpty, !range.isEmpty else { return nil }
         self.init()
         permType = TypeEnum(rawValue: Int(grant.kind.rawValue)) ?? .read
-        (key, rangeEnd) = (Data(range.start), Data(range.rangeEnd))
+        key = Data(range.start)
+        rangeEnd = Data(range.rangeEnd)
     }
 }

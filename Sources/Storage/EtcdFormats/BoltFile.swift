@@ -46,7 +46,9 @@ package final class BoltFile {
         guard let newest = metas.max(by: { $0.transaction < $1.transaction }) else {
             throw .corrupted(file: path, location: "both meta pages", reason: "neither is valid")
         }
-        (pageBytes, root, transaction) = (newest.pageBytes, newest.root, newest.transaction)
+        pageBytes = newest.pageBytes
+        root = newest.root
+        transaction = newest.transaction
         bytesInUse = min(Int(clamping: newest.pages), file.bytes / pageBytes) * pageBytes
     }
 
@@ -71,7 +73,10 @@ package final class BoltFile {
                 body.littleEndian(at: 56) == BoltFile.checksum(of: body.prefix(56)),
                 512...65536 ~= size
             else { return nil }
-            (pageBytes, self.root, self.pages, self.transaction) = (Int(size), root, pages, transaction)
+            pageBytes = Int(size)
+            self.root = root
+            self.pages = pages
+            self.transaction = transaction
         }
     }
 
@@ -207,7 +212,8 @@ package final class BoltFile {
                 }
                 stack[stack.count - 1].next += 1
                 if page.isLeaf {
-                    let (flags, keyBytes) = (page.word(element, 0), page.word(element, 2))
+                    let flags = page.word(element, 0)
+                    let keyBytes = page.word(element, 2)
                     guard let key = page.slice(element, page.word(element, 1), keyBytes),
                         let value = page.slice(element, page.word(element, 1), page.word(element, 3), after: keyBytes ?? 0)
                     else { throw file.corruption("a leaf element", "it lies outside its page") }

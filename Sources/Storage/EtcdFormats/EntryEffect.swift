@@ -113,7 +113,9 @@ package enum EntryEffect: Equatable {
 
     private static func put(_ message: Etcdserverpb_PutRequest) -> PutRequest {
         var request = PutRequest(key: Array(message.key), value: Array(message.value))
-        (request.lease, request.keepsValue, request.keepsLease) = (message.lease, message.ignoreValue, message.ignoreLease)
+        request.lease = message.lease
+        request.keepsValue = message.ignoreValue
+        request.keepsLease = message.ignoreLease
         request.wantsPrevious = message.prevKv
         return request
     }
@@ -184,7 +186,9 @@ package struct MemberChange: Equatable {
 
     init(_ change: Etcdfiles_ConfChange) {
         let context = try? CheckedJSON.decode(Context.self, from: change.context)
-        (id, name, peerURLs) = (change.nodeID, context?.name, context?.peerURLs ?? [])
+        id = change.nodeID
+        name = context?.name
+        peerURLs = context?.peerURLs ?? []
         kind =
             switch change.type {
             case .removeNode: .remove

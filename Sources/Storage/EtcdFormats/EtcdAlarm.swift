@@ -14,14 +14,16 @@ package struct EtcdAlarm: Hashable {
 
     init?(_ type: Etcdserverpb_AlarmType, member: UInt64) {
         guard let kind = Kind(rawValue: type.rawValue) else { return nil }
-        (self.kind, self.member) = (kind, member)
+        self.kind = kind
+        self.member = member
     }
 }
 
 extension Etcdfiles_InternalRaftRequest {
     /// Field 10, which files.proto does not declare. The only undeclared field before it is the request ID, a varint.
     var alarm: Etcdserverpb_AlarmRequest? {
-        let (idTag, alarmTag): (UInt8, UInt8) = (1 << 3, 10 << 3 | 2)
+        let idTag: UInt8 = 1 << 3
+        let alarmTag: UInt8 = 10 << 3 | 2
         var bytes = Array(unknownFields.data)[...]
         if bytes.first == idTag { bytes = bytes.dropFirst().drop { $0 >= 0x80 }.dropFirst() }
         guard bytes.popFirst() == alarmTag, let length = bytes.popFirst(), length < 0x80 else { return nil }

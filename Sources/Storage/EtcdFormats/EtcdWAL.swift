@@ -66,7 +66,8 @@ package struct EtcdWAL {
         switch record.type {
         case .metadata:
             guard let metadata = try? Etcdfiles_Metadata(serializedBytes: record.data) else { return }
-            (node, cluster) = (metadata.nodeID, metadata.clusterID)
+            node = metadata.nodeID
+            cluster = metadata.clusterID
         case .entry:
             guard let entry = try? Etcdfiles_Entry(serializedBytes: record.data) else {
                 throw .corrupted(file: path, location: "an entry", reason: "it cannot be decoded")
@@ -87,7 +88,8 @@ package struct EtcdWAL {
             guard let state = try? Etcdfiles_Entry(serializedBytes: record.data) else {
                 throw .corrupted(file: path, location: "a hard state", reason: "it cannot be decoded")
             }
-            (term, commit) = (UInt64(clamping: state.type.rawValue), state.index)
+            term = UInt64(clamping: state.type.rawValue)
+            commit = state.index
         case .snapshot:
             guard let mark = try? Etcdfiles_SnapshotMark(serializedBytes: record.data) else { return }
             // Without preceding entries, the snapshot came from the leader.
@@ -124,7 +126,10 @@ package struct EtcdWAL {
         private var length = 0
         private static let maxLength = 10 << 20
 
-        init(bytes: [UInt8], checksum: UInt32?) { (self.bytes, self.checksum) = (bytes, checksum) }
+        init(bytes: [UInt8], checksum: UInt32?) {
+            self.bytes = bytes
+            self.checksum = checksum
+         }
 
         mutating func next() -> Etcdfiles_Record? {
             // etcd preallocates the file, so a zero length marks the end.

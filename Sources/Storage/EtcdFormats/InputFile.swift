@@ -17,7 +17,8 @@ final class InputFile {
             if descriptor >= 0 { close(descriptor) }
             throw .failed("cannot read \(path): \(reason)")
         }
-        (self.path, bytes) = (path, Int(info.st_size))
+        self.path = path
+        bytes = Int(info.st_size)
     }
 
     deinit { close(descriptor) }
@@ -39,7 +40,8 @@ final class InputFile {
         guard offset >= 0, count >= 0, offset <= bytes, count <= bytes - offset else {
             throw .corrupted(file: path, location: "offset \(offset)", reason: "unexpected end of file after \(bytes) bytes")
         }
-        var (filled, code) = (0, Int32(0))
+        var filled = 0
+        var code = Int32(0)
         let read = [UInt8](unsafeUninitializedCapacity: count) { buffer, initialised in
             while filled < count {
                 let bytesRead = pread(descriptor, buffer.baseAddress.map { $0 + filled }, count - filled, off_t(offset + filled))

@@ -24,7 +24,8 @@ package struct LiveBoltCopy {
     package mutating func next() throws(StorageError) -> [UInt8]? {
         guard let bucket = buckets.first else { return nil }
         let (pairs, isLast) = try Self.read(path) { [lastKey] file, attempt throws(StorageError) -> ([BoltFile.Pair], Bool) in
-            var (cursor, pairs) = (try file.pairs(in: bucket), [BoltFile.Pair]())
+            var cursor = try file.pairs(in: bucket)
+            var pairs = [BoltFile.Pair]()
             if let lastKey { try cursor.skip(through: lastKey) }
             while pairs.count <= Self.maxPairsPerRead >> attempt {
                 guard let pair = try cursor.next() else { return (pairs, true) }

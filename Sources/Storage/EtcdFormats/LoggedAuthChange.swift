@@ -61,6 +61,7 @@ package struct LoggedRequester: Equatable {
     package let authRevision: UInt64
 
     init(_ header: Etcdfiles_RequestHeader) {
-        (user, authRevision) = (header.username.isEmpty ? nil : Array(header.username), header.authRevision)
+        user = header.username.isEmpty ? nil : Array(header.username)
+        authRevision = header.authRevision
     }
 }

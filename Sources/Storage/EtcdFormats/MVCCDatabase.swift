@@ -24,7 +24,8 @@ package struct MVCCDatabase {
         term = try file.value(of: "term", in: "meta")?.bigEndian(at: 0) ?? 0
         hasStorageVersion = try file.value(of: "storageVersion", in: "meta") != nil
         auth = try AuthBuckets.read(file)
-        var (pairs, alarms) = (try file.pairs(in: "alarm"), Set<EtcdAlarm>())
+        var pairs = try file.pairs(in: "alarm")
+        var alarms = Set<EtcdAlarm>()
         while let pair = try pairs.next() {
             let stored: Etcdserverpb_AlarmMember = try decode(pair.key, of: path)
             if let alarm = EtcdAlarm(stored.alarm, member: stored.memberID) { alarms.insert(alarm) }
@@ -48,7 +49,8 @@ package struct MVCCDatabase {
 
     /// Returns each member's hexadecimal ID and its attributes as JSON.
     package func members() throws(StorageError) -> [(id: [UInt8], json: [UInt8])] {
-        var (pairs, members) = (try file.pairs(in: "members"), [(id: [UInt8], json: [UInt8])]())
+        var pairs = try file.pairs(in: "members")
+        var members = [(id: [UInt8], json: [UInt8])]()
         while let pair = try pairs.next() { members.append((Array(pair.key), Array(pair.value))) }
         return members
     }
@@ -117,7 +119,10 @@ package struct MVCCDatabase {
         private let path: String
         private var pairs: BoltFile.Cursor
 
-        init(_ file: BoltFile) throws(StorageError) { (path, pairs) = (file.path, try file.pairs(in: "key")) }
+        init(_ file: BoltFile) throws(StorageError) {
+            path = file.path
+            pairs = try file.pairs(in: "key")
+         }
 
         mutating func next() throws(StorageError) -> (ChangeKey, Mvccpb_KeyValue)? {
             guard let pair = try pairs.next() else { return nil }

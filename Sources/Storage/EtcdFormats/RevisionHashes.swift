@@ -11,7 +11,10 @@ package struct RevisionHashes {
         /// Covers the stored changes up to the revision. Only the difference between two revisions is comparable.
         package var changes: UInt64
 
-        package init(keys: UInt64 = 0, changes: UInt64 = 0) { (self.keys, self.changes) = (keys, changes) }
+        package init(keys: UInt64 = 0, changes: UInt64 = 0) {
+            self.keys = keys
+            self.changes = changes
+         }
     }
 
     package private(set) var compacted: Int64 = 0
@@ -24,7 +27,9 @@ package struct RevisionHashes {
 
     init(_ changes: MVCCDatabase.ChangeIterator, compacted: Int64) throws(StorageError) {
         self.compacted = compacted
-        var (changes, sums, live) = (changes, Sums(), [UInt64: UInt64]())
+        var changes = changes
+        var sums = Sums()
+        var live = [UInt64: UInt64]()
         while let (position, change) = try changes.next() {
             let key = Array(change.key)
             var hash = StateHash()

@@ -14,7 +14,8 @@ package enum SnapshotDigest {
                 reason: "a size of \(file.bytes) bytes is not a whole number of pages plus a digest")
         }
         let end = file.bytes - SHA256.byteCount
-        let (expected, actual) = (try file.read(at: end, count: SHA256.byteCount), try digest(of: file, upTo: end))
+        let expected = try file.read(at: end, count: SHA256.byteCount)
+        let actual = try digest(of: file, upTo: end)
         guard expected == actual else {
             throw .corrupted(
                 file: path, location: "the last 32 bytes",
@@ -29,7 +30,8 @@ package enum SnapshotDigest {
     }
 
     private static func digest(of file: InputFile, upTo end: Int) throws(StorageError) -> [UInt8] {
-        var (hash, offset) = (SHA256(), 0)
+        var hash = SHA256()
+        var offset = 0
         while offset < end {
             let chunk = try file.read(at: offset, count: min(1 << 20, end - offset))
             hash.update(data: chunk)

@@ -13,7 +13,9 @@ package struct SnapshotSummary: Equatable, Sendable {
 
     package init(_ path: String) throws(StorageError) {
         let file = try BoltFile(path)
-        var (crc, revision, count) = (CRC32C(), Int64(0), 0)
+        var crc = CRC32C()
+        var revision = Int64(0)
+        var count = 0
         for bucket in try file.buckets() {
             crc.update(Array(bucket.utf8))
             var pairs = try file.pairs(in: bucket)
@@ -24,7 +26,10 @@ package struct SnapshotSummary: Equatable, Sendable {
                 if bucket == "key" { revision = pair.key.bigEndian(at: 0) ?? revision }
             }
         }
-        (hash, self.revision, self.pairs, bytes) = (crc.value, revision, count, file.bytesInUse)
+        hash = crc.value
+        self.revision = revision
+        self.pairs = count
+        bytes = file.bytesInUse
     }
 
     /// Returns true if the file is in bbolt format.

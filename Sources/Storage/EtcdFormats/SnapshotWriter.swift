@@ -31,9 +31,10 @@ package struct SnapshotWriter {
         var change = Mvccpb_KeyValue()
         change.key = Data(state.key)
         if !isDeletion {
-            (change.createRevision, change.modRevision, change.version, change.lease) = (
-                state.created, state.modified, state.version, state.lease
-            )
+            change.createRevision = state.created
+            change.modRevision = state.modified
+            change.version = state.version
+            change.lease = state.lease
             change.value = Data(state.value)
         }
         file.put(Self.changeKey(revision, subRevision) + (isDeletion ? [UInt8(ascii: "t")] : []), try encode(change))
@@ -48,7 +49,8 @@ package struct SnapshotWriter {
         file.endBucket("key")
         for (id, seconds) in leases.sorted(by: { UInt64(bitPattern: $0.id) < UInt64(bitPattern: $1.id) }) {
             var lease = Etcdfiles_Lease()
-            (lease.id, lease.ttl) = (id, seconds)
+            lease.id = id
+            lease.ttl = seconds
             file.put(id.bigEndianBytes, try encode(lease))
         }
         file.endBucket("lease")

@@ -11,7 +11,9 @@ package struct StoredChangesHash {
 
     package init(_ path: String) throws(StorageError) {
         let keys = try MVCCDatabase(path).keys()
-        (file, latestRevision, compacted) = (try BoltFile(path), max(keys.revision, 1), keys.compacted)
+        file = try BoltFile(path)
+        latestRevision = max(keys.revision, 1)
+        compacted = keys.compacted
     }
 
     package func value(at revision: Int64) throws(StorageError) -> UInt32 {

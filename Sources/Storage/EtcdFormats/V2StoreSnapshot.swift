@@ -51,7 +51,8 @@ package struct V2StoreSnapshot: Sendable {
             guard let name = try reader.nextMemberName(isFirst: open.isFirst) else {
                 if open.isInChildren {
                     // More fields of the node may follow its children.
-                    (open.isInChildren, open.isFirst) = (false, false)
+                    open.isInChildren = false
+                    open.isFirst = false
                     stack.append(open)
                 } else if !open.path.isRoot {
                     nodes.append((open.path, open.node))
@@ -73,7 +74,9 @@ package struct V2StoreSnapshot: Sendable {
             case "ExpireTime":
                 open.node.expiration = RFC3339.nanoseconds(parsing: String(decoding: try reader.string(), as: UTF8.self))
             case "Children" where reader.consume("{"):
-                (open.node.isDirectory, open.isInChildren, open.isFirst) = (true, true, true)
+                open.node.isDirectory = true
+                open.isInChildren = true
+                open.isFirst = true
             default: try reader.skipValue()
             }
             stack.append(open)
@@ -103,7 +106,8 @@ package struct LatestSnapshot {
                 guard case .corrupted(_, let location, let reason) = error else { throw error }
                 throw .corrupted(file: file.path, location: "its v2 store, \(location)", reason: reason)
             }
-            (index, term) = (snapshot.metadata.index, snapshot.metadata.term)
+            index = snapshot.metadata.index
+            term = snapshot.metadata.term
             return
         }
     }

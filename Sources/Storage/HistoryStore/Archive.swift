@@ -15,7 +15,8 @@ package struct Archive: Sendable {
         let path = DataDirectory(path: path).path
         let all = (try? source.list(path)) ?? []
         // One file of each timeline is enough, and the names are sorted.
-        var (names, known) = ([String](), String?.none)
+        var names = [String]()
+        var known = String?.none
         for name in all where known.map(name.hasPrefix) != true {
             names.append(name)
             known = HistoryFile(name: name).map { $0.prefix.map { "\($0)." } ?? ($0.isBase ? "base-" : "log-") }
@@ -26,7 +27,8 @@ package struct Archive: Sendable {
         let patterns = Set(files.compactMap(\.prefix) + packed).map { "\(path)/\($0).*" }.sorted()
         directories = (files.contains { $0.prefix == nil } ? [path] : []) + timelines + patterns
         guard !directories.isEmpty else { return nil }
-        (self.path, self.source) = (path, source)
+        self.path = path
+        self.source = source
     }
 
     /// Recognizes a name such as `TIMELINE.tar.gz`. A date parses as a timeline too, but is shorter than a cluster ID.

@@ -19,8 +19,11 @@ package struct BaseSnapshot: Equatable, Sendable {
                 file: path, location: "its name",
                 reason: "it has the state of member \(manifest.member) at index \(state.applied.index)")
         }
-        (self.file, self.path, self.source) = (file, path, source)
-        (timeline, mark) = (Timeline(cluster: manifest.cluster, number: number), StateMark(state))
+        self.file = file
+        self.path = path
+        self.source = source
+        timeline = Timeline(cluster: manifest.cluster, number: number)
+        mark = StateMark(state)
     }
 
     package static func == (left: Self, right: Self) -> Bool { left.path == right.path && left.mark == right.mark }

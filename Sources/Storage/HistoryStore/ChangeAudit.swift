@@ -33,10 +33,12 @@ package final class ChangeAudit {
     }
 
     private func compare(with replayed: Segment) throws(StorageError) {
-        let (first, last) = (replayed.header.start.index, replayed.header.end.index)
+        let first = replayed.header.start.index
+        let last = replayed.header.end.index
         let digests = try replayed.changeDigests(after: first, upTo: last)
         for item in segments {
-            let (start, end) = (max(first, item.header.start.index), min(last, item.header.end.index))
+            let start = max(first, item.header.start.index)
+            let end = min(last, item.header.end.index)
             guard start < end else { continue }
             let expected = digests.dropFirst(Int(start - first)).prefix(Int(end - start))
             do throws(StorageError) {

@@ -67,7 +67,10 @@ package final class HistoryDirectory: HistoryExtent {
     private init(_ listing: Listing, current: HistoryPosition?) throws(StorageError) {
         var listing = listing
         history = try listing.link(current: current)
-        (path, segments, bases, unreadable) = (listing.path, listing.segments, listing.bases, listing.unreadable)
+        path = listing.path
+        segments = listing.segments
+        bases = listing.bases
+        unreadable = listing.unreadable
         let found = listing.timelines.sorted { $0.index < $1.index }.map(\.timeline)
         timeline = Archive.timeline(of: listing.path) ?? found.last { $0.number != Timeline.unassigned } ?? found.last
     }
@@ -106,7 +109,8 @@ private struct Listing {
     /// Lists a member's history.
     init(_ catalog: SegmentCatalog) throws(StorageError) {
         let path = catalog.directory
-        var (bases, unreadable) = ([BaseSnapshot](), [HistoryDirectory.UnreadableFile]())
+        var bases = [BaseSnapshot]()
+        var unreadable = [HistoryDirectory.UnreadableFile]()
         let names = try FileOperations.list(path)
         for name in names {
             guard let file = HistoryFile(extendedName: name), file.prefix == nil, !names.contains(file.name) else { continue }
@@ -128,7 +132,9 @@ private struct Listing {
         _ path: String, segments found: [SegmentCatalog.Item], bases: [BaseSnapshot],
         unreadable failed: [HistoryDirectory.UnreadableFile]
     ) {
-        (self.path, segments, self.bases) = (path, found, bases)
+        self.path = path
+        segments = found
+        self.bases = bases
         for (file, error) in failed.map({ ($0.file, $0.error) }) {
             // A commit zeroes the header of the journal (sqlite.org/pragma.html#pragma_journal_mode).
             let journal = "\(path)/\(file.name)-journal"

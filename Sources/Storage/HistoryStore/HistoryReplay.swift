@@ -68,7 +68,9 @@ package struct HistoryReplay {
     package var cancellation = CancellationToken()
 
     package init(history: HistoryDirectory?, log: LogContents? = nil, progress: ProgressReport? = nil) {
-        (self.history, self.log, self.progress) = (history, log, progress)
+        self.history = history
+        self.log = log
+        self.progress = progress
     }
 
     /// The last index that the history has. Only applied entries are recorded, so it is committed.
@@ -199,7 +201,9 @@ final class ReplayRun {
     private var index: UInt64 { machine.applied.index.value }
 
     init(_ replay: HistoryReplay, _ store: StateWriter) throws(StorageError) {
-        (self.replay, self.store, reader) = (replay, store, try store.reader())
+        self.replay = replay
+        self.store = store
+        reader = try store.reader()
         machine = try StateMachine(reader: reader, maxV2Events: store.maxV2Events)
         // No member has this ID, so the ranges of transactions are not evaluated.
         machine.localMember = MemberID.none
@@ -209,7 +213,10 @@ final class ReplayRun {
         for base in replay.history?.bases ?? [] where base.mark.index > start {
             expected[base.mark.index, default: []].append((base.mark, base.path))
         }
-        if let audit = replay.audit { (machine.isRecording, store.history) = (true, audit.recorder) }
+        if let audit = replay.audit {
+            machine.isRecording = true
+            store.history = audit.recorder
+         }
         try reader.beginRead()
     }
 
@@ -255,7 +262,8 @@ final class ReplayRun {
     /// Continues in memory up to the next recorded state, which shows that the result was on the way to it.
     private func confirmByNextHash() throws(StorageError) {
         try admitSegments(startingUpTo: index)
-        (storedIndex, isStopped) = (nil, false)
+        storedIndex = nil
+        isStopped = false
         while comparisons.lastHashIndex != index, let item = nextSegment(), let next = expected.keys.min(), next > index {
             try apply(item, upTo: min(next, item.header.end.index), isKept: false)
         }
@@ -287,7 +295,8 @@ final class ReplayRun {
     ///
     /// - Parameter isKept: False if the entries are applied only in memory.
     private func apply(_ item: SegmentCatalog.Item, upTo end: UInt64, isKept: Bool) throws(StorageError) {
-        var (segment, limit) = (Segment?.none, ReplayRun.batch)
+        var segment = Segment?.none
+        var limit = ReplayRun.batch
         while index < end, !isStopped, !outvoted.contains(item.path) {
             var entries: [RecordedEntry] = []
             do {
@@ -319,7 +328,8 @@ final class ReplayRun {
         try requireStateBelongs(to: log)
         if let recorder = replay.recorder, pending.isEmpty, !machine.isRecording {
             try flush()
-            (machine.isRecording, store.history) = (true, recorder)
+            machine.isRecording = true
+            store.history = recorder
         }
         var failure: StorageError?
         do throws(StorageError) {

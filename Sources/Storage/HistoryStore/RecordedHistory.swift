@@ -227,7 +227,10 @@ package final class RecordedHistory {
         of keys: KeySelection, matching filter: ChangeFilter = ChangeFilter(), from cursor: ChangeCursor, upTo end: UInt64,
         limit: PageLimit, shouldPause: () -> Bool = { false }
     ) throws(HistoryError) -> (changes: [KeyChange], next: ChangeCursor) {
-        var (changes, bytes, next, isLast) = ([KeyChange](), 0, cursor, true)
+        var changes = [KeyChange]()
+        var bytes = 0
+        var next = cursor
+        var isLast = true
         // Each page searches the index of its segment again, which costs about as much as reading one page.
         let pagesBetweenPauses = 8
         var omittedBytes = 0
@@ -275,8 +278,10 @@ package final class RecordedHistory {
     private static func merge(
         _ page: DifferencePage, _ changed: [(key: [UInt8], first: Int64, last: Int64)], of segment: Segment, _ limit: PageLimit
     ) throws(StorageError) -> DifferencePage {
-        var (earlier, later) = (page.differences[...], changed[...])
-        var (merged, bytes) = (DifferencePage(next: page.next), 0)
+        var earlier = page.differences[...]
+        var later = changed[...]
+        var merged = DifferencePage(next: page.next)
+        var bytes = 0
         while let key = [earlier.first?.key, later.first?.key].compactMap({ $0 }).min(by: { $0.compareBytes(to: $1) < 0 }) {
             guard merged.differences.isEmpty || merged.differences.count < limit.items && bytes < limit.bytes else {
                 merged.next = key
@@ -311,7 +316,8 @@ package final class RecordedHistory {
             let all = stride(from: try segment.lastChange(upTo: start), to: try segment.lastChange(upTo: end), by: 1)
             let numbers =
                 keys == nil ? AnyIterator(all.lazy.map { $0 + 1 }.makeIterator()) : AnyIterator(selected.sorted().makeIterator())
-            var (next, index) = (try numbers.next().map(segment.change), start)
+            var next = try numbers.next().map(segment.change)
+            var index = start
             while index < end {
                 for recorded in try segment.entries(after: index, upTo: end) {
                     index += 1

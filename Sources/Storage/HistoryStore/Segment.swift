@@ -53,7 +53,9 @@ package final class Segment {
             return nil
         }
         let index = try connection.integer("SELECT 1 FROM sqlite_schema WHERE name = 'changes_key'")
-        (self.connection, self.header, hasKeyIndex) = (connection, header, index != nil)
+        self.connection = connection
+        self.header = header
+        hasKeyIndex = index != nil
     }
 
     /// Returns false for an open segment that has no tables yet.
@@ -139,7 +141,9 @@ package final class Segment {
             FROM log WHERE "index" > \(start) ORDER BY "index"
             """)
         defer { rows.reset() }
-        var (entries, bytes, last) = ([RecordedEntry](), 0, start)
+        var entries = [RecordedEntry]()
+        var bytes = 0
+        var last = start
         while last < end, entries.isEmpty || entries.count < limit.items && bytes < limit.bytes {
             last += 1
             guard try rows.step(), let entry = LogContents.entry(rows), entry.index.value == last,
@@ -259,7 +263,8 @@ package final class Segment {
     private func select(
         _ columns: String, _ keys: KeySelection, _ start: UInt64, _ end: UInt64, _ clauses: String, _ body: (Statement) -> Bool
     ) throws(StorageError) {
-        let (first, last) = (try lastChange(upTo: start), try lastChange(upTo: end))
+        let first = try lastChange(upTo: start)
+        let last = try lastChange(upTo: end)
         guard first < last else { return }
         // The planner has no statistics. The index holds all that these queries need, whereas the rows include the values.
         let usesIndex = hasKeyIndex && last - first > Segment.maxChangesToScan
@@ -299,7 +304,8 @@ package final class Segment {
     /// A digest of the changes of each entry after `start` and up to `end`, as queries show them. It ignores their order, in which
     /// members may differ, and is comparable only within one process.
     func changeDigests(after start: UInt64, upTo end: UInt64) throws(StorageError) -> [Int] {
-        var (lastChanges, digests) = ([Int64](), [Int]())
+        var lastChanges = [Int64]()
+        var digests = [Int]()
         try connection.forEachRow(
             "SELECT last_change FROM log WHERE \"index\" > \(start) AND \"index\" <= \(end) ORDER BY \"index\""
         ) { lastChanges.append($0.integer(0)) }
@@ -351,8 +357,12 @@ package final class Segment {
         guard let created = row.optionalInteger(first) else { return nil }
         var state = KeyState(value: row.bytes(value), created: created, modified: row.integer(first + 1))
         switch space {
-        case .v3: (state.version, state.lease) = (row.integer(first + 2), row.integer(first + 3))
-        case .v2: (state.isDirectory, state.expiration) = (row.integer(first + 2) != 0, row.optionalInteger(first + 3))
+        case .v3:
+            state.version = row.integer(first + 2)
+            state.lease = row.integer(first + 3)
+        case .v2:
+            state.isDirectory = row.integer(first + 2) != 0
+            state.expiration = row.optionalInteger(first + 3)
         }
         return state.expiration == nil ? state : state.with(ttlClockOffset: CommandCodec.ttlClockOffset(inOptions: row.bytes(18)))
     }

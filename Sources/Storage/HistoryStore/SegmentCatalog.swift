@@ -20,7 +20,10 @@ package final class SegmentCatalog {
         }
 
         package init(directory: String, header: SegmentHeader, owner: ScratchDirectory? = nil, source: ArchiveSource? = nil) {
-            (self.directory, self.header, self.owner, self.source) = (directory, header, owner, source)
+            self.directory = directory
+            self.header = header
+            self.owner = owner
+            self.source = source
         }
 
         package var path: String { directory + "/" + header.file.name }
@@ -80,7 +83,8 @@ package final class SegmentCatalog {
         for _ in 1...5 {
             let current = FileOperations.names(in: directory)
             if current == names || Set(current).subtracting(names).allSatisfy({ HistoryFile(name: $0)?.isBase ?? true }) { break }
-            (names, listing) = (current, list(current))
+            listing = list(current)
+            names = current
         }
         return listing
     }

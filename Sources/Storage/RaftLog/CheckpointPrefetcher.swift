@@ -25,7 +25,8 @@ final class CheckpointPrefetcher {
     init?(_ path: String, pageBytes: Int) {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { return nil }
-        (self.descriptor, self.pageBytes) = (descriptor, pageBytes)
+        self.descriptor = descriptor
+        self.pageBytes = pageBytes
     }
 
     deinit { close(descriptor) }
@@ -51,7 +52,8 @@ final class CheckpointPrefetcher {
     private func request(_ cachePages: Range<Int>) {
         // A length of zero would mean the rest of the file.
         guard !cachePages.isEmpty else { return }
-        let (offset, bytes) = (cachePages.lowerBound * Self.cachePageBytes, cachePages.count * Self.cachePageBytes)
+        let offset = cachePages.lowerBound * Self.cachePageBytes
+        let bytes = cachePages.count * Self.cachePageBytes
         posix_fadvise(descriptor, off_t(offset), off_t(bytes), POSIX_FADV_WILLNEED)
     }
 }

@@ -43,7 +43,8 @@ package struct LogEndMarker {
     package static func require(_ stored: [UInt8], isReachedBy log: LogContents) throws(StorageError) {
         guard stored.count == LogFiles.endMarkerBytes else { return try requireWALOrMarker(of: log.connection.path) }
         guard let marker = decode(stored, of: log) else { return }
-        let (state, last) = (log.hardState, try log.last())
+        let state = log.hardState
+        let last = try log.last()
         let lacksVote = state.term == marker.term && state.vote == MemberID.none && marker.vote != MemberID.none
         guard last < marker.last || state.term < marker.term || lacksVote else { return }
         let file = log.connection.path

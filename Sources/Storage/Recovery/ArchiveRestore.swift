@@ -38,14 +38,18 @@ package struct ArchiveRestore {
         throws(StorageError)
     {
         let archive = try Archive.require(path, source: source)
-        let (files, moment) = (try archive.open(timeline: timeline), moment ?? .latest)
+        let files = try archive.open(timeline: timeline)
+        let moment = moment ?? .latest
         let part = try files.open(files.range(around: moment, in: space), withBases: false)
         let outline = try files.outline()
         guard let newest = outline.windows.last?.end, let timeline = outline.timeline else {
             throw outline.rejection("no file of the archive is readable")
         }
         let target = try outline.position(at: moment, in: space, of: part.history)
-        (self.files, self.timeline, self.target, self.newest) = (files, timeline, target, newest)
+        self.files = files
+        self.timeline = timeline
+        self.target = target
+        self.newest = newest
         let others = TimelineEnds(of: archive, except: files.path)
         unreadableTimelines = others.notices
         self.bump = bump ?? Self.defaultBump(from: target, past: [newest] + others.positions) + others.allowance

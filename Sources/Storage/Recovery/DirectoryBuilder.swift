@@ -90,7 +90,8 @@ package final class DirectoryBuilder {
             try FileOperations.renameWithoutReplacing(partial.path, to: path)
         }
         if let descriptor { close(descriptor) }
-        (descriptor, createdParents) = (nil, [])
+        descriptor = nil
+        createdParents = []
         return value
     }
 
@@ -108,7 +109,8 @@ package final class DirectoryBuilder {
         // Some network file systems cannot lock a directory, which is no reason to fail a restore.
         let isFree = flock(opened, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK
         // The previous holder of the lock may have just renamed or removed the directory that was opened.
-        var (status, named) = (stat(), stat())
+        var status = stat()
+        var named = stat()
         guard isFree, fstat(opened, &status) == 0, lstat(partial.path, &named) == 0, status.st_ino == named.st_ino else {
             close(opened)
             throw .rejected("another command is creating \(path); wait until it has finished")

@@ -31,7 +31,8 @@ package enum EtcdExport {
             manifest = try Backup.make(of: source, to: backup, progress: progress, warn: { notices.append($0) })
         } else {
             progress?("verifying the backup", 0, nil)
-            (backup, manifest) = (source, try Backup.inspect(of: source))
+            manifest = try Backup.inspect(of: source)
+            backup = source
         }
         let revisions = try BackupRevisions(backup: backup)
         try write(revisions, to: staged.path, progress)

@@ -101,7 +101,8 @@ struct EtcdImport {
         var applied = LogPosition(
             index: Index(max(snapshot?.index ?? 0, database?.applied ?? 0)),
             term: Term(max(snapshot?.term ?? 0, database?.term ?? 0)))
-        var (notices, endHash) = ([String](), UInt64(0))
+        var notices = [String]()
+        var endHash = UInt64(0)
         var replay = try database.map { database throws(StorageError) in try EtcdLogReplay(database, log: log) }
         _ = try BackupFile.make(to: file, identity: identity) { (new: StateImport) throws(StorageError) in
             let keys = TreePath("/1")
@@ -233,7 +234,10 @@ struct EtcdImport {
             if case .v2System(let commands) = effect { for command in commands { _ = systemKeys.apply(command, at: 0) } }
             guard case .membership(let change) = effect else { continue }
             for command in try commands(for: change, systemKeys) { _ = systemKeys.apply(command, at: 0) }
-            if index <= committed { (voterSets, everyone) = ([], []) }
+            if index <= committed {
+                voterSets = []
+                everyone = []
+             }
             voterSets.append(systemKeys.voters)
             everyone += systemKeys.members
         }

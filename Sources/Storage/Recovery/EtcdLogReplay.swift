@@ -14,7 +14,8 @@ struct EtcdLogReplay {
     private let database: MVCCDatabase
 
     init(_ database: MVCCDatabase, log: EtcdWAL?) throws(StorageError) {
-        (self.database, auth) = (database, database.auth)
+        self.database = database
+        auth = database.auth
         alarms = try EtcdAlarmReplay(database, log: log)
     }
 

@@ -22,7 +22,8 @@ package struct HistorySummary: Sendable {
     init(
         summarizing path: String, read: () throws(StorageError) -> (any HistoryExtent, bases: [HistoryPosition], segments: Int)
     ) {
-        (self.path, shortages) = (path, HistoryShortage.read(in: path))
+        self.path = path
+        shortages = HistoryShortage.read(in: path)
         timeline = Archive.timeline(of: path)
         let (directory, prefix) = Archive.locate(path)
         bytes = HistoryFile.all(in: directory, prefix: prefix).reduce(0) {
@@ -30,8 +31,12 @@ package struct HistorySummary: Sendable {
         }
         do {
             let (files, positions, count) = try read()
-            (timeline, windows, gaps, restorable) = (files.timeline, files.windows, files.gaps, files.restorable)
-            (bases, segments) = (positions, count)
+            timeline = files.timeline
+            windows = files.windows
+            gaps = files.gaps
+            restorable = files.restorable
+            bases = positions
+            segments = count
             problems = files.unreadable.map(\.error.description)
         } catch { problems = [error.description] }
     }

@@ -110,19 +110,22 @@ package struct LogListing: Sendable {
             let isCutOff = from != nil || since.map { $0 < line.entry.payload.time } == true
             if number > index + 1, !isFirst || isCutOff { onNotice("the entries \(index + 1) to \(number - 1) are not retained") }
             if number % 1024 == 0 { progress?("reading entries", number, nil) }
-            (index, isFirst) = (number, false)
+            index = number
+            isFirst = false
             if matchesFilters(line) { shouldContinue = body(line) }
             return shouldContinue
         }
         let last = to ?? .max
         for window in source.windows where shouldContinue && window.upperBound > index && index < last {
             try source.visitLog(after: index, upTo: min(window.lowerBound, last), offer)
-            let (start, end) = (max(index, window.lowerBound), min(window.upperBound, last))
+            let start = max(index, window.lowerBound)
+            let end = min(window.upperBound, last)
             guard shouldContinue, start < end else { continue }
             do throws(HistoryError) {
                 try source.recorded?.visitEntries(after: start, upTo: end, changesOf: selections) { recorded, changes in
                     var line = Line(recorded.entry, isKnownCommitted: true)
-                    (line.outcome, line.changes) = (recorded.outcome, changes)
+                    line.outcome = recorded.outcome
+                    line.changes = changes
                     return offer(line)
                 }
             } catch { throw StorageError(error) }
@@ -182,7 +185,8 @@ private struct Source {
         do throws(StorageError) {
             let view = try StoreView(path, timeline: timeline, scope: .changes(from: nil, to: nil), progress: progress)
             let end = view.lastIndex
-            (recorded, lastIndex) = (view.changes, max(lastIndex, end))
+            recorded = view.changes
+            lastIndex = max(lastIndex, end)
             windows = (recorded?.windows ?? []).filter { $0.start.index < min($0.end.index, end) }
                 .map { $0.start.index...min($0.end.index, end) }
             notices = view.notices.filter { $0 != view.uncommittedTail?.omissionNotice }

@@ -62,7 +62,8 @@ package struct Replay: Sendable {
         try source.log.requireConfirmed(upTo: source.log.last(), in: directory)
         let replayed = try source.rebuild(in: target)
         Failpoint.hit("replay.tree-made")
-        let (applied, last) = (replayed.state.applied.index, try source.log.last())
+        let applied = replayed.state.applied.index
+        let last = try source.log.last()
         var identity = source.log.identity
         identity.origin += "; replayed up to \(applied)"
         try LogCopy.make(of: source.log, upTo: last, to: target.log, origin: identity.origin, progress: progress)

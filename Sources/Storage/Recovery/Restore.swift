@@ -180,7 +180,8 @@ package struct Restore: Sendable {
 
     /// Derives the members and IDs of the new cluster.
     func options(for origin: Origin) throws(StorageError) -> BackupFile.RestoreOptions {
-        let (name, peerURLs) = (name ?? "default", peerURLs ?? ["http://localhost:2380"])
+        let name = name ?? "default"
+        let peerURLs = peerURLs ?? ["http://localhost:2380"]
         let members = otherMembers.merging([name: peerURLs]) { $1 }.map { name, peerURLs in
             Member(id: MemberID(digest(of: origin, peerURLs).high), name: name, peerURLs: peerURLs.sorted())
         }

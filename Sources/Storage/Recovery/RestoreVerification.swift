@@ -106,8 +106,11 @@ package struct RestoreVerification: Sendable {
         if start > 0, let first = history.windows.first?.start, timeline.files.first?.start ?? 0 < first.index {
             notices.append("\(history.path): because of --since, the files before \(first.label) were not verified")
         }
-        (result.timeline, result.gaps, result.end) = (history.timeline, history.gaps, history.windows.last?.end)
-        (result.segments, result.bases) = (history.segments.count, history.bases.count)
+        result.timeline = history.timeline
+        result.gaps = history.gaps
+        result.end = history.windows.last?.end
+        result.segments = history.segments.count
+        result.bases = history.bases.count
         for file in history.unreadable { report(file.error) }
         problems += history.gaps.map { "\(history.path) has a gap: \($0.text)" }
         if !history.gaps.isEmpty { notices.append(HistoryDirectory.Gap.remedy) }

@@ -106,7 +106,8 @@ private struct Source {
         }
         if let notice = freshness.recorderNotice { notices.append(notice) }
         if freshness.unconfirmedTail != nil {
-            (confirmed, canReplay) = (log.confirmed, false)
+            confirmed = log.confirmed
+            canReplay = false
             notices.append("the unconfirmed changes after index \(log.confirmed) are omitted")
         }
     }

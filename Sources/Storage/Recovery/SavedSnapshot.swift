@@ -36,11 +36,13 @@ package struct SavedSnapshot {
         let suffix = "member/snap/db"
         let directory = DataDirectory(path: path.dropLast(suffix.count) + ".")
         guard path.hasSuffix(suffix), directory.isInitialised, !directory.holdsEtcdFiles else {
-            (self.path, scratch) = (path, nil)
+            self.path = path
+            scratch = nil
             return
         }
         let scratch = try ScratchDirectory(prefix: scratchParent.map { $0 + "/etclite" })
-        (self.path, self.scratch) = (scratch.path + "/backup.db", scratch)
+        self.path = scratch.path + "/backup.db"
+        self.scratch = scratch
         _ = try Backup.make(of: directory.path, to: self.path, warn: { notices.append($0) })
     }
 

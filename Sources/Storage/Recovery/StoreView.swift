@@ -56,7 +56,8 @@ package final class StoreView {
         _ path: String, timeline: String? = nil, scope: Scope = .everything, catalog: SegmentCatalog? = nil,
         progress: ProgressReport? = nil
     ) throws(StorageError) {
-        (self.path, self.timeline) = (path, timeline)
+        self.path = path
+        self.timeline = timeline
         let directory = DataDirectory(path: path)
         let archive = FileOperations.exists(directory.member) ? nil : Archive(path)
         kind = archive != nil ? .archive : FileOperations.isDirectory(path) ? .directory : .backup

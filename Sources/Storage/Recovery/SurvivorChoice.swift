@@ -30,7 +30,8 @@ package struct Survivor: Sendable {
         do throws(StorageError) {
             let directory = try ReadOnlyOpen.directory(path)
             let log = try DirectoryReader.logOnly(directory, allowsShortLog: true)
-            (identity, last) = (log.identity, try log.verifiedTail(rows: 1).position)
+            identity = log.identity
+            last = try log.verifiedTail(rows: 1).position
             let findings = try Check.run(path, progress: progress).findings
             corruption = Check.Corruption(findings, in: path)
             let marker = CorruptionMarker(in: directory)
@@ -102,7 +103,9 @@ package struct SurvivorChoice: Sendable {
         }
         let usable = isAmbiguous ? [] : found.filter { $0.exclusion == nil }
         let newest = usable.filter { one in !usable.contains { $0.isAhead(of: one) } }
-        (survivors, best, self.isAmbiguous) = (found, newest.first { $0.member?.isLearner == false } ?? newest.first, isAmbiguous)
+        survivors = found
+        best = newest.first { $0.member?.isLearner == false } ?? newest.first
+        self.isAmbiguous = isAmbiguous
     }
 
     /// The corrupt and incomplete directories whose logs have entries that `best` lacks, or all of them if there is no `best`.

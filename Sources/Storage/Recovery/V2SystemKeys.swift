@@ -114,7 +114,8 @@ struct V2SystemKeys {
 
     /// Returns the commands that make a membership change; none if etcd rejects it.
     func commands(for change: MemberChange) -> [Command] {
-        let (id, members) = (MemberID(change.id), members)
+        let id = MemberID(change.id)
+        let members = members
         let old = members.first { $0.id == id }
         let isURLTaken = members.contains { $0.id != id && $0.peerURLs.contains(where: change.peerURLs.contains) }
         let new: Attributes
@@ -130,7 +131,8 @@ struct V2SystemKeys {
             new = Attributes(name: old.name, peerURLs: change.peerURLs, isLearner: old.isLearner)
         case (.remove, _?):
             var removal = Command(.delete, TreePath("/0/members/\(id)"))
-            (removal.isDirectory, removal.isRecursive) = (true, true)
+            removal.isDirectory = true
+            removal.isRecursive = true
             return [removal, Command(.create, TreePath("/0/removed_members/\(id)"))]
         case (.add, _?), (.addLearner, _?), (.promote, nil), (.update, nil), (.remove, nil):
             return []

@@ -73,7 +73,8 @@ package final class Connection {
     /// its file size.
     package func close() {
         for statement in [begin, commit] { sqlite3_finalize(statement) }
-        (begin, commit) = (nil, nil)
+        begin = nil
+        commit = nil
         if let handle {
             // Roll back before releasing the locks; afterwards it would also undo another writer's first write.
             rollBack()
@@ -218,7 +219,8 @@ package final class Connection {
     /// The pages that transactions have written since the last call, not counting checkpoints
     /// (sqlite.org/c3ref/c_dbstatus_options.html).
     package func takePagesWritten() -> Int {
-        var (pages, unused): (Int32, Int32) = (0, 0)
+        var pages: Int32 = 0
+        var unused: Int32 = 0
         _ = sqlite3_db_status(handle, SQLITE_DBSTATUS_CACHE_WRITE, &pages, &unused, 1)
         return Int(pages)
     }

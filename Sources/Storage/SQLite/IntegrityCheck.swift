@@ -60,7 +60,9 @@ extension Connection {
             """)
         defer { row.reset() }
         guard try row.step() else { return nil }
-        let (used, free, total) = (Int(row.integer(0)), Int(row.integer(1)), Int(row.integer(2)))
+        let used = Int(row.integer(0))
+        let free = Int(row.integer(1))
+        let total = Int(row.integer(2))
         let layout = PageLayout(pageBytes: Int(row.integer(3)), hasChecksums: hasPageChecksums)
         let special = layout.specialPages(of: total, hasPointerMap: row.integer(4) != 0)
         guard used + free + special != total else { return nil }

@@ -33,7 +33,10 @@ package final class RowInserter {
     }
 
     /// Announces how many rows follow at least. Any rows still outstanding from an earlier call are dropped.
-    package func expect(_ rows: Int) { (expected, bound) = (rows, -1) }
+    package func expect(_ rows: Int) {
+        expected = rows
+        bound = -1
+     }
 
     /// The statement to bind the next row to, and the index of the last parameter before that row's.
     package func next() -> (Statement, before: Int32) {

@@ -10,7 +10,10 @@ package enum ThreadPacing {
         let run: () -> Void
         let isBehind: () -> Bool
 
-        init(_ run: @escaping () -> Void, _ isBehind: @escaping () -> Bool) { (self.run, self.isBehind) = (run, isBehind) }
+        init(_ run: @escaping () -> Void, _ isBehind: @escaping () -> Bool) {
+            self.run = run
+            self.isBehind = isBehind
+         }
     }
 
     /// - Parameter isBehind: While it returns true, SQLite writes in much larger slices.
@@ -19,7 +22,8 @@ package enum ThreadPacing {
     ) throws(Failure)
         -> Value
     {
-        let (previous, context) = (etclite_thread_pacer().pointee, Unmanaged.passRetained(Pause(pause, isBehind)))
+        let previous = etclite_thread_pacer().pointee
+        let context = Unmanaged.passRetained(Pause(pause, isBehind))
         etclite_thread_pacer().pointee = etclite_pacer(
             pause: { if let context = $0 { Unmanaged<Pause>.fromOpaque(context).takeUnretainedValue().run() } },
             is_behind: { context in

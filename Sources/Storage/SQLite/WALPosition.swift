@@ -6,7 +6,10 @@ package struct WALPosition: Equatable, Sendable {
     package let generation: UInt64
     package let frames: Int
 
-    package init(generation: UInt64, frames: Int) { (self.generation, self.frames) = (generation, frames) }
+    package init(generation: UInt64, frames: Int) {
+        self.generation = generation
+        self.frames = frames
+     }
 }
 
 extension Connection {

@@ -24,14 +24,19 @@ package struct AppliedBatchBuilder {
         let isKeys = entry.payload.kind == EntryKind.keys.rawValue
         let operation = isKeys ? Command.Operation(rawValue: entry.payload.operation) : nil
         var result = AppliedRequest(entry.payload, operation: operation, outcome: outcome)
-        (result.kind, result.nanoseconds) = (ApplyKind(entry.payload), nanoseconds)
+        result.kind = ApplyKind(entry.payload)
+        result.nanoseconds = nanoseconds
         result.largeDeletions = machine.largeDeletions
         results.append(result)
     }
 
     /// Returns the entries added since the last call. Their revisions can be read on any thread from now on.
     package mutating func takeBatch(of machine: StateMachine, nanoseconds: UInt64) -> AppliedBatch {
-        defer { (results, members, authStores) = ([], nil, nil) }
+        defer {
+            results = []
+            members = nil
+            authStores = nil
+         }
         machine.publish()
         var batch = AppliedBatch(
             upTo: machine.applied, newestTime: machine.time, keysIndex: machine.tree.index, nanoseconds: nanoseconds,

@@ -63,7 +63,10 @@ struct BufferCache<Generation: CacheGeneration> {
     mutating func admitRead(bytes: Int, areBuffersEmpty: @autoclosure () -> Bool) -> Bool {
         if bytesRead + bytes > Self.maxBytesRead {
             guard areBuffersEmpty() else { return false }
-            (old, young, bytesRead, bytesPromoted) = (young, Generation(expected: 0), 0, 0)
+            old = young
+            young = Generation(expected: 0)
+            bytesRead = 0
+            bytesPromoted = 0
             guard bytes <= Self.maxBytesRead / 4 else { return false }
         }
         bytesRead += bytes
@@ -75,17 +78,24 @@ struct BufferCache<Generation: CacheGeneration> {
     ///
     /// - Parameter keepsYoung: Lets the young generation serve the next buffer too, and evicts nothing.
     mutating func startNextBuffer(expected: Int, keepsYoung: Bool = false) -> Generation {
-        (bytesRead, bytesPromoted) = (0, 0)
+        bytesRead = 0
+        bytesPromoted = 0
         bufferNumber += 1
         if keepsYoung { return Generation(expected: 0) }
         let evicted = old
-        (old, young) = (young, Generation(expected: expected))
+        old = young
+        young = Generation(expected: expected)
         return evicted
     }
 
     /// Empties the cache and returns its contents so that another thread can free them. Both buffers must be empty.
     mutating func removeAll() -> [Generation] {
-        defer { (young, old, bytesRead, bytesPromoted) = (Generation(expected: 0), Generation(expected: 0), 0, 0) }
+        defer {
+            young = Generation(expected: 0)
+            old = Generation(expected: 0)
+            bytesRead = 0
+            bytesPromoted = 0
+         }
         return [young, old]
     }
 }

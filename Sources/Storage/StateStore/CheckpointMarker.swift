@@ -36,7 +36,10 @@ package struct CheckpointMarker {
         /// Fixed, so that overwriting a record needs no space, and within one sector.
         static let bytes = 80
 
-        init(end: WALPosition?, applied: UInt64?) { (self.end, self.applied) = (end, applied) }
+        init(end: WALPosition?, applied: UInt64?) {
+            self.end = end
+            self.applied = applied
+         }
 
         /// Anything invalid reads as a checkpoint in progress at an unknown position.
         init(_ text: String) {

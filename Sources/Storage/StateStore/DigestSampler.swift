@@ -26,7 +26,8 @@ struct DigestSampler {
     mutating func complete(_ digest: inout StateDigest, access: AuthStores, members: [Member]) {
         digest.access = accessSum ?? UInt64(StateChecksum([], access).cachedPart)
         digest.members = membersSum ?? Self.sum(of: members)
-        (accessSum, membersSum) = (digest.access, digest.members)
+        accessSum = digest.access
+        membersSum = digest.members
     }
 
     mutating func record(_ digest: StateDigest) {

@@ -55,7 +55,8 @@ package final class ErasurePass {
 
     /// Returns false if the cleaned pages have not reached the main file.
     private func clean(_ batch: ArraySlice<Int>, of pages: CleanPages) throws(StorageError) -> Bool {
-        var (numbers, contents) = ([UInt32](), [UInt8]())
+        var numbers = [UInt32]()
+        var contents = [UInt8]()
         for number in batch where number <= pages.pageCount {
             guard let page = try pages.replacement(for: number) else { continue }
             numbers.append(UInt32(number))

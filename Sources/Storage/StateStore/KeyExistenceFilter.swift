@@ -37,7 +37,8 @@ package struct KeyExistenceFilter {
     ///   - freeSegments: Beyond these, the filter grows only while most of its keys still exist. Otherwise a small store whose keys
     ///     keep changing would end up with the filter of a large one.
     package init(maxSegments: Int = 5, freeSegments: Int = 5) {
-        (self.maxSegments, self.freeSegments) = (maxSegments, freeSegments)
+        self.maxSegments = maxSegments
+        self.freeSegments = freeSegments
         filter = BloomFilter(maxSegments: maxSegments)
     }
 
@@ -54,7 +55,8 @@ package struct KeyExistenceFilter {
         let isStale = filter.segmentCount >= freeSegments && deletions > filter.count / 2
         guard filter.isFull || isStale else { return }
         let wasComplete = if case .complete = phase { true } else { false }
-        (phase, filter) = (.overflowed(mayRestart: wasComplete || isStale), BloomFilter(maxSegments: maxSegments))
+        phase = .overflowed(mayRestart: wasComplete || isStale)
+        filter = BloomFilter(maxSegments: maxSegments)
     }
 
     package mutating func recordDeletions(_ count: Int) { deletions += count }

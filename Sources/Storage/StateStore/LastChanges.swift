@@ -16,7 +16,8 @@ struct LastChanges {
 
     /// - Parameter key: Returns the key of the change at an index below `count`.
     init(count: Int, key: (Int) -> [UInt8]) {
-        var (keys, starts): ([UInt8], [Int]) = ([], [0])
+        var keys: [UInt8] = []
+        var starts: [Int] = [0]
         starts.reserveCapacity(count + 1)
         for index in 0..<count {
             keys += key(index)

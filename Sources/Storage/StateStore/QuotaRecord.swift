@@ -30,7 +30,8 @@ package struct QuotaRecord: Equatable, Sendable {
     ///   - earlier: Nil if the store has last grown without a cap.
     ///   - isRestored: Whether no member has run on it since a restore or an import.
     init(after earlier: QuotaRecord?, bytes: Int, capBytes: Int, isRestored: Bool) {
-        let (cap, isNear) = (Size(bytes: capBytes), Self.isNear(bytes: bytes, capBytes: capBytes))
+        let cap = Size(bytes: capBytes)
+        let isNear = Self.isNear(bytes: bytes, capBytes: capBytes)
         self.cap = cap
         if let earlier, earlier.isExempt {
             isExempt = isNear || !cap.exceeds(earlier.cap)

@@ -93,7 +93,8 @@ package final class StateImport {
     // MARK: Flushing
 
     private func flushIfFull() throws(StorageError) {
-        let (nodes, changes) = (tree.table.active, keys.table.active)
+        let nodes = tree.table.active
+        let changes = keys.table.active
         guard
             nodes.count + changes.changes.count >= Self.maxBufferedChanges || nodes.bytes + changes.bytes >= Self.maxBufferedBytes
         else { return }
@@ -105,7 +106,8 @@ package final class StateImport {
         var hash = tree.table.hash
         hash.add(keys.table.hash)
         var state = StateMetadata(applied: position, time: 0, keysIndex: tree.index, hash: hash)
-        (state.ttlClockOffset, state.format) = (ttlClockOffset, format)
+        state.ttlClockOffset = ttlClockOffset
+        state.format = format
         let revision = max(keys.current, keys.table.latestRevision)
         state.revisions = MVCCCounters(current: revision, compacted: keys.compacted, change: keys.table.change)
         guard var buffer = tree.table.freeze(state) else { return }

@@ -42,7 +42,10 @@ package struct Forgetting: Equatable, Sendable {
     /// The last entry that no member may keep.
     package var upTo: UInt64
 
-    package init(entry: UInt64 = 0, upTo: UInt64 = 0) { (self.entry, self.upTo) = (entry, upTo) }
+    package init(entry: UInt64 = 0, upTo: UInt64 = 0) {
+        self.entry = entry
+        self.upTo = upTo
+     }
 }
 
 /// A fingerprint of the state after one log entry. It links segments and base snapshots, and replay must reproduce it.
@@ -52,7 +55,9 @@ package struct StateMark: Equatable, Sendable {
     package var hash: StateHash
 
     package init(position: HistoryPosition, term: Term, hash: StateHash) {
-        (self.position, self.term, self.hash) = (position, term, hash)
+        self.position = position
+        self.term = term
+        self.hash = hash
     }
 
     /// - Precondition: `state.hash` is exact (`StateMachine.isHashStale` is false).

@@ -124,7 +124,8 @@ package final class StateWriter {
         state = opened.state
         openedLeases = opened.leases
         leasesChecksum = opened.leases.checksum
-        (members, access) = (try stored.members(), try stored.access())
+        members = try stored.members()
+        access = try stored.access()
         checksum = StateChecksum(members, access)
         quotaRecord = try QuotaRecord.read(from: connection)
         frames = connection.countFrames()
@@ -140,7 +141,8 @@ package final class StateWriter {
     ///
     /// - Parameter capBytes: Nil if the member has no such cap.
     package func assessQuota(capBytes: Int?) throws(StorageError) {
-        let (bytes, isRestored) = (try connection.bytesInUse(), try stored.timeline() == Timeline.unassigned)
+        let bytes = try connection.bytesInUse()
+        let isRestored = try stored.timeline() == Timeline.unassigned
         let earlier = quotaRecord
         quotaRecord = capBytes.map { QuotaRecord(after: earlier, bytes: bytes, capBytes: $0, isRestored: isRestored) }
     }

@@ -11,7 +11,10 @@ package struct Timeline: Hashable, Sendable, CustomStringConvertible {
     /// The number between a fork and the first entry after it that has a time.
     package static let unassigned: UInt32 = 0
 
-    package init(cluster: ClusterID, number: UInt32) { (self.cluster, self.number) = (cluster, number) }
+    package init(cluster: ClusterID, number: UInt32) {
+        self.cluster = cluster
+        self.number = number
+     }
 
     /// Parses `description`.
     package init?(_ text: String) {

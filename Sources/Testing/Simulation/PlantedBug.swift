@@ -78,12 +78,15 @@ extension SimulationSettings {
         }
         if bug == .flushAheadOfLog { fsync = 200...300_000 }
         if bug == .eagerPruning {
-            (members, safetyPhase, thinkTime) = (1, 30_000_000, 100_000...1_500_000)
+            members = 1
+            safetyPhase = 30_000_000
+            thinkTime = 100_000...1_500_000
             enableHistory(retention: 4_000_000, archiveInterval: 4_000_000)
             history?.archiveRetention = 16_000_000_000
         }
         guard bug == .unrecordedFlushes else { return }
-        (members, safetyPhase) = (1, 4_000_000)
+        members = 1
+        safetyPhase = 4_000_000
         enableHistory(retention: 60_000_000, archiveInterval: 60_000_000)
     }
 }

@@ -125,7 +125,9 @@ package struct SimulationSettings: Sendable {
         }
         if random.happens(15) { snapshotTime = 5_000_000...20_000_000 }
         if random.happens(25) { maxForwardsPerIncarnation = random.pick([2, 10, 100]) }
-        (v3Watchers, v2Watchers, leaseHolders) = (random.pick([1, 2, 4]), random.pick([0, 1, 2]), random.pick([0, 1, 2, 4]))
+        v3Watchers = random.pick([1, 2, 4])
+        v2Watchers = random.pick([0, 1, 2])
+        leaseHolders = random.pick([0, 1, 2, 4])
         checkpointsLeases = random.happens(40)
         // A quarter of the runs, because recording makes a run slower.
         if random.happens(25), bytesPerSecond == nil {
@@ -143,7 +145,8 @@ package struct SimulationSettings: Sendable {
     /// Makes all members record their history and feed one archive.
     package mutating func enableHistory(retention: UInt64, archiveInterval: UInt64, maxBytes: Int? = nil) {
         var settings = HistorySettings(retention: Int64(retention) * 1000)
-        (settings.archiveDirectory, settings.archiveInterval) = (SimulatedArchiver.volume, Int64(archiveInterval) * 1000)
+        settings.archiveDirectory = SimulatedArchiver.volume
+        settings.archiveInterval = Int64(archiveInterval) * 1000
         settings.maxBytes = maxBytes
         history = settings
     }

@@ -119,7 +119,8 @@ struct Workload {
                     guard entry.operation.outcome == .unknown else { return entry.operation }
                     guard let effect = effects[entry.request] else { return nil }
                     var operation = entry.operation
-                    (operation.outcome, operation.returned) = (effect.outcome, effect.time)
+                    operation.outcome = effect.outcome
+                    operation.returned = effect.time
                     return operation
                 }
             )

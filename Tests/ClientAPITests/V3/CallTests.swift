@@ -42,7 +42,10 @@ struct CallTests {
         _ key: String, id: Int64 = 0, since: Int64 = 0, _ change: (inout Etcdserverpb_WatchCreateRequest) -> Void = { _ in }
     ) -> ByteBuffer {
         var create = Etcdserverpb_WatchCreateRequest()
-        (create.key, create.rangeEnd, create.watchID, create.startRevision) = (Data(key.utf8), Data([0]), id, since)
+        create.key = Data(key.utf8)
+        create.rangeEnd = Data([0])
+        create.watchID = id
+        create.startRevision = since
         change(&create)
         var request = Etcdserverpb_WatchRequest()
         request.createRequest = create
@@ -101,7 +104,8 @@ struct CallTests {
 
     @Test("A watch ID is free as soon as it is cancelled, and a cancellation is reported only once")
     func cancelledWatchIDIsReusable() throws {
-        let (responseStream, caller) = (CollectingResponseStream(), Caller(chargedTo: services.context.budget))
+        let responseStream = CollectingResponseStream()
+        let caller = Caller(chargedTo: services.context.budget)
         let call = try open("/etcdserverpb.Watch/Watch", responseStream, caller)
         var cancel = Etcdserverpb_WatchRequest()
         cancel.cancelRequest.watchID = 4
@@ -190,7 +194,8 @@ struct CallTests {
         guard case .unary(let check)? = services.methods["/grpc.health.v1.Health/Check"]?.handler else {
             throw V3Error.unknownMethod("Check")
         }
-        let (checked, watched) = (CollectingResponseStream(), CollectingResponseStream())
+        let checked = CollectingResponseStream()
+        let watched = CollectingResponseStream()
         var errors: [V3Error] = []
         for service in ["", "nosuch"] {
             var request = Grpc_Health_V1_HealthCheckRequest()
@@ -273,7 +278,8 @@ struct CallTests {
     func bufferedStreamPausesBeforeAuth() {
         let cases: [(Int, Int, Int)] = [(0, 0, 0), (1, 0, 1), (1, 2_000_000, 1)]
         for (count, bytes, pauses) in cases {
-            let (responseStream, served) = (CollectingResponseStream(), CollectingResponseStream())
+            let responseStream = CollectingResponseStream()
+            let served = CollectingResponseStream()
             let buffered = BufferedRequestStream(Caller(address: []), responseStream) { HealthWatchCall(served) }
             var request = Grpc_Health_V1_HealthCheckRequest()
             request.service = String(repeating: "s", count: bytes)
@@ -286,7 +292,8 @@ struct CallTests {
 
     @Test("A snapshot call that is rejected immediately is not retained by its caller")
     func rejectedSnapshotCallIsNotRetained() {
-        let (responseStream, caller) = (CollectingResponseStream(), Caller(address: []))
+        let responseStream = CollectingResponseStream()
+        let caller = Caller(address: [])
         // As the transports do.
         responseStream.onFinish = { caller.clearCancelHandlers() }
         weak var retained: SnapshotCall?
@@ -307,8 +314,10 @@ struct CallTests {
         }
         let secret = SimpleToken.random()
         replica.tokens[SimpleToken.digest(Array(secret.utf8))] = root
-        let (method, token) = ("/etcdserverpb.Lease/LeaseKeepAlive", Array("\(secret).1".utf8))
-        let (responseStream, other) = (CollectingResponseStream(), CollectingResponseStream())
+        let method = "/etcdserverpb.Lease/LeaseKeepAlive"
+        let token = Array("\(secret).1".utf8)
+        let responseStream = CollectingResponseStream()
+        let other = CollectingResponseStream()
         let call = try open(method, responseStream, Caller(address: [], token: token))
         call.receive(ByteBuffer())
         replica.tokens = [:]
@@ -337,7 +346,8 @@ struct CallTests {
 
     @Test("Cancelling a call removes its watches and its place in a lock's queue")
     func cancellationRemovesWatchesAndLockWaiter() throws {
-        let (responseStream, caller) = (CollectingResponseStream(), Caller(address: []))
+        let responseStream = CollectingResponseStream()
+        let caller = Caller(address: [])
         let call = try open("/etcdserverpb.Watch/Watch", responseStream, caller)
         call.receive(watch("a"))
         #expect(replica.openStreams == 1)
@@ -371,7 +381,8 @@ struct CallTests {
         let services = V3Services(ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
         let call = RangeStreamCall(services.context, Caller(address: []), responseStream)
         var request = Etcdserverpb_RangeRequest()
-        (request.key, request.rangeEnd) = (Data("k".utf8), Data("l".utf8))
+        request.key = Data("k".utf8)
+        request.rangeEnd = Data("l".utf8)
         responseStream.isWritable = false
         call.receive(request.encoded)
         put("k050")
@@ -400,7 +411,8 @@ struct CallTests {
         func sendRange(_ name: String, _ key: String, _ given: Caller? = nil) throws {
             let caller = given ?? Caller(chargedTo: services.context.budget, on: loop)
             var request = Etcdserverpb_RangeRequest()
-            (request.key, request.rangeEnd) = (Data(key.utf8), Data([key.utf8.first.map { $0 + 1 } ?? 0]))
+            request.key = Data(key.utf8)
+            request.rangeEnd = Data([key.utf8.first.map { $0 + 1 } ?? 0])
             range(request.encoded, caller) { result in
                 switch result {
                 case .success(let body):
@@ -483,7 +495,8 @@ struct CallTests {
                         bytes[index] = UInt8.random(in: 0...255, using: &generator)
                     }
                 }
-                let (message, caller) = (ByteBuffer(bytes: bytes), Caller(address: []))
+                let message = ByteBuffer(bytes: bytes)
+                let caller = Caller(address: [])
                 switch method.handler {
                 case .unary(let serve): serve(message, caller) { _ in }
                 case .stream(let open) where method.name != "/etcdserverpb.Maintenance/Snapshot":

@@ -26,9 +26,11 @@ struct EventMemoryTests {
     @Test(arguments: [false, true])
     func streamThatWaitsForMemoryDeliversOrEnds(isFreed: Bool) {
         let budget = MemoryBudget(maxBytes: 1 << 20)
-        let (other, caller) = (Caller(chargedTo: budget, on: loop), Caller(chargedTo: budget, on: loop))
+        let other = Caller(chargedTo: budget, on: loop)
+        let caller = Caller(chargedTo: budget, on: loop)
         let stream = CollectingResponseStream()
-        let (admission, handler) = (EventAdmission(caller, stream, loop: loop), HealthWatchCall(stream))
+        let admission = EventAdmission(caller, stream, loop: loop)
+        let handler = HealthWatchCall(stream)
         #expect(other.reserve(.response, 2 << 20) && !admission.admits(2 << 20, orResumes: handler) && !admission.isOpen)
         if isFreed { other.account?.close() }
         loop.advanceTime(by: .minutes(1))

@@ -162,7 +162,8 @@ struct JWTProviderTests {
                 return error
             }
         }
-        let (one, two) = (Self.pair("ES256"), Self.pair("ES256"))
+        let one = Self.pair("ES256")
+        let two = Self.pair("ES256")
         #expect(
             failure("none", nil, "x") == .unknownMethod && failure("HS256", "x", nil) == .missingKey
                 && failure("ES256", nil, nil) == .missingKey)

@@ -53,7 +53,8 @@ struct JWTWorkerTests {
     }
 
     @Test func cancelledCallIsNotResumedAndLeavesItsCheckToTheNext() {
-        let (loop, semaphore) = (EmbeddedEventLoop(), FairSemaphore(limit: 1))
+        let loop = EmbeddedEventLoop()
+        let semaphore = FairSemaphore(limit: 1)
         let checks = SharedChecks<String, Bool>(semaphore, loop: loop)
         var running: FairSemaphore.Permit? = semaphore.acquire(from: [], on: loop) { _ in }
         let callers = (0..<3).map { _ in Caller(address: []) }

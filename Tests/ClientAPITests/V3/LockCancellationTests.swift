@@ -32,7 +32,8 @@ struct LockCancellationTests {
         guard case .unary(let serve)? = services.methods[method]?.handler else { throw V3Error.unknownMethod(method) }
         // `CampaignRequest` has the same field numbers for the name and the lease.
         var request = V3lockpb_LockRequest()
-        (request.name, request.lease) = (Data("l".utf8), lease)
+        request.name = Data("l".utf8)
+        request.lease = lease
         serve(request.encoded, caller) { _ in caller.clearCancelHandlers() }
     }
 
@@ -76,7 +77,8 @@ struct LockCancellationTests {
         guard case .unary(let serve)? = services.methods[method]?.handler else { throw V3Error.unknownMethod(method) }
         try call(method, lease: 1)
         var request = V3lockpb_LockRequest()
-        (request.name, request.lease) = (Data("l".utf8), 2)
+        request.name = Data("l".utf8)
+        request.lease = 2
         var isGranted: Bool?
         serve(request.encoded, Caller(address: [])) { isGranted = (try? $0.get()) != nil }
         let key = Array("l/2".utf8)

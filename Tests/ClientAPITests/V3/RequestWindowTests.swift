@@ -41,7 +41,8 @@ struct RequestWindowTests {
     }
 
     @Test func fewCancelledRequestsWithLongTokensAreKept() {
-        let (service, token) = (LeaseService(makeContext()), [UInt8](repeating: 65, count: 1 << 20))
+        let service = LeaseService(makeContext())
+        let token = [UInt8](repeating: 65, count: 1 << 20)
         replica.store.heldLookups = []
         for _ in 0..<100 {
             let caller = Caller(address: Array("a:1".utf8), token: token)

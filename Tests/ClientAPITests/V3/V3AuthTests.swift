@@ -65,7 +65,8 @@ struct V3AuthTests {
     @Test("A request needs a token and the permissions of its user's roles")
     func requestsNeedTokenAndRolePermissions() throws {
         try enableAuth()
-        let (root, user) = (try token("root", "secret"), try token("u", "pw"))
+        let root = try token("root", "secret")
+        let user = try token("u", "pw")
         let denied = "etcdserver: permission denied"
         #expect(try errorMessage("kv/range", key("a")) == "etcdserver: user name is empty")
         #expect(try errorMessage("kv/range", key("a"), as: "wrong.1") == "etcdserver: invalid auth token")
@@ -96,7 +97,8 @@ struct V3AuthTests {
     @Test("A changed password invalidates the old one; a role change keeps tokens valid")
     func oldPasswordFailsButTokenSurvivesRoleChange() throws {
         try enableAuth()
-        let (root, user) = (try token("root", "secret"), try token("u", "pw"))
+        let root = try token("root", "secret")
+        let user = try token("u", "pw")
         #expect(try errorMessage("auth/authenticate", #"{"name":"u","password":"bad"}"#).contains("authentication failed"))
         #expect(try errorMessage("auth/authenticate", #"{"name":"v","password":"pw"}"#).contains("authentication failed"))
         try postExpectingOK("auth/role/revoke", #"{"role":"r","key":"YQ=="}"#, as: root)
@@ -116,7 +118,8 @@ struct V3AuthTests {
     @Test("A token is accepted in Authorization and in the gateway's metadata headers")
     func tokenIsAcceptedInAuthorizationOrGatewayHeader() throws {
         try enableAuth()
-        let (user, body) = (try token("u", "pw"), key("a"))
+        let user = try token("u", "pw")
+        let body = key("a")
         for name in ["Authorization", "Grpc-Metadata-Token", "grpc-metadata-token", "Grpc-Metadata-Authorization"] {
             #expect(try server.send("POST", "/v3/kv/range", form: body, fields: "\(name): \(user)\r\n").status == 200, "\(name)")
         }
@@ -140,7 +143,8 @@ struct V3AuthTests {
     @Test("A watch ends when its permission is revoked; other watches continue")
     func watchEndsWhenPermissionIsRevoked() throws {
         try enableAuth()
-        let (root, user) = (try token("root", "secret"), try token("u", "pw"))
+        let root = try token("root", "secret")
+        let user = try token("u", "pw")
         func open(_ name: String) throws -> RawClient {
             let client = try server.client()
             client.send(
@@ -150,7 +154,8 @@ struct V3AuthTests {
         }
         let denied = try open("b")
         #expect(try denied.receive(through: "denied").contains(#""watch_id":"-1","created":true,"canceled":true"#))
-        let (first, second) = (try open("a"), try open("c"))
+        let first = try open("a")
+        let second = try open("c")
         for watch in [first, second] { _ = try watch.receive(through: #""created":true"#) }
         try postExpectingOK("auth/role/revoke", #"{"role":"r","key":"YQ=="}"#, as: root)
         let end = try first.receive(through: "denied")
@@ -168,7 +173,8 @@ struct V3AuthTests {
         }
         let tests = try V3AuthTests(key: try key("one"))
         try tests.enableAuth()
-        let (root, user) = (try tests.token("root", "secret"), try tests.token("u", "pw"))
+        let root = try tests.token("root", "secret")
+        let user = try tests.token("u", "pw")
         #expect(
             try tests.errorMessage("kv/range", tests.key("a"), as: user) == ""
                 && tests.errorMessage("kv/range", tests.key("a"), as: "Bearer \(user)") == "")

@@ -8,7 +8,8 @@ import Testing
 struct VersionTests {
     private func server(_ version: String, isV2Enabled: Bool = true) throws -> APIServer {
         var configuration = ClientAPIConfiguration()
-        (configuration.serverVersion, configuration.v3.serverVersion) = (version, version)
+        configuration.serverVersion = version
+        configuration.v3.serverVersion = version
         configuration.isV2Enabled = isV2Enabled
         return try APIServer(configuration)
     }

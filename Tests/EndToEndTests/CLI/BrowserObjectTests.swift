@@ -81,7 +81,8 @@ struct BrowserObjectTests {
     }
 
     @Test func commandNamesTheDeletionThatMustBeUndoneFirst() throws {
-        let (view, pod) = (try open(), "key=/k/pods/shop/web")
+        let view = try open()
+        let pod = "key=/k/pods/shop/web"
         try put("pods/shop/web", "Pod")
         #expect(try command(view, pod) == "")
         #expect(try command(view, "prefix=/k/*/shop/") == "etclitectl kube deleted -n shop --etcd-prefix /k")
@@ -108,11 +109,13 @@ struct BrowserObjectTests {
         #expect(try view.list("accidents?", "title") == ["namespaces shop"])
         for path in ["roles/shop/b", "events/shop/e", "namespaces/shop"] { try delete(path) }
         func accident() throws -> [String: Any] { try #require((view.query("accidents")["items"] as? [[String: Any]])?.first) }
-        let (id, offered) = (try #require(accident()["id"] as? Int), try #require(accident()["command"] as? String))
+        let id = try #require(accident()["id"] as? Int)
+        let offered = try #require(accident()["command"] as? String)
         #expect(try view.list("accidents?", "counts").map { $0.contains("2 roles") } == [true])
         #expect(
             try view.list("accident?api=kubernetes&id=\(id)", "label") == ["namespaces shop", "roles shop/a", "roles shop/b"])
-        let (words, endpoint) = (offered.components(separatedBy: " "), ["--endpoints", "127.0.0.1:\(server.port)"])
+        let words = offered.components(separatedBy: " ")
+        let endpoint = ["--endpoints", "127.0.0.1:\(server.port)"]
         let listed = try Run(Program.client, ["kube", "deleted", "--etcd-prefix", "/k"] + endpoint).text
         #expect(listed.contains(words.dropFirst(3).prefix(4).joined(separator: " ")), "\(offered) is not in \(listed)")
         let run = try Run(Program.client, Array(words.dropFirst()) + endpoint + ["--yes", "--wait", "0s"])
@@ -127,7 +130,8 @@ struct BrowserObjectTests {
             try delete("roles/shop/" + name)
             try server.stop()
         }
-        let (view, history) = (try open(), testDir("data/member/history"))
+        let view = try open()
+        let history = testDir("data/member/history")
         #expect(try !view.request("api/accidents").text.contains("in the gap"))
         let segments = Files.names(history).filter { $0.hasPrefix("log-") }.sorted()
         try #require(segments.count == 3, "\(segments)")

@@ -39,7 +39,8 @@ struct BrowserViewTests {
 
     @Test func runningMemberIsShownAtAnyMomentAndNotHeldOpen() throws {
         let view = try BrowserView(testDir("data"), in: testDir)
-        let (before, last) = (try view.index("@4"), try view.index("@5"))
+        let before = try view.index("@4")
+        let last = try view.index("@5")
         #expect(try view.list("children?prefix=/app/", "label").isEmpty)
         #expect(try view.list("children?prefix=/app/&at=\(before)", "label") == ["a", "it's/"])
         #expect(try view.list("search?text=%27s&at=\(before)", "label") == ["/app/it's/b"])
@@ -68,16 +69,17 @@ struct BrowserViewTests {
     @Test func barsFollowTheTimesAndCoverEveryIndex() throws {
         let view = try BrowserView(testDir("data"), in: testDir)
         let timeline = try view.query("timeline")
-        let (buckets, ticks) = (
-            try #require(timeline["buckets"] as? [[String: Int]]), try #require(timeline["ticks"] as? [String])
-        )
-        let (starts, ends) = (buckets.compactMap { $0["start"] }, buckets.compactMap { $0["end"] })
+        let buckets = try #require(timeline["buckets"] as? [[String: Int]])
+        let ticks = try #require(timeline["ticks"] as? [String])
+        let starts = buckets.compactMap { $0["start"] }
+        let ends = buckets.compactMap { $0["end"] }
         let last = try #require(timeline["end"] as? Int)
         try #require(buckets.count == 160 && ticks.count == 5)
         #expect(starts + [last] == [0] + ends)
         func time(_ index: Int) throws -> String { try view.query("moment?at=\(index)")["time"] as? String ?? "" }
         for tick in 1...3 {
-            let (before, after) = (try time(starts[tick * 40]), try time(starts[tick * 40] + 1))
+            let before = try time(starts[tick * 40])
+            let after = try time(starts[tick * 40] + 1)
             #expect(before <= ticks[tick] && ticks[tick] < after)
         }
     }

@@ -97,7 +97,8 @@ struct CompletionTests {
         for (link, program) in [("etcd", Program.server), ("etcdctl", Program.client)] {
             try FileManager.default.createSymbolicLink(atPath: testDir(link), withDestinationPath: program)
             for arguments in [["--version"], ["--nosuch"], ["completion", "bash"]] {
-                let (one, other) = (try Run(testDir(link), arguments), try Run(program, arguments))
+                let one = try Run(testDir(link), arguments)
+                let other = try Run(program, arguments)
                 #expect(one.termination == other.termination)
                 // The client's help shows the name that it was invoked with, and only under its own name its release.
                 let expected = other.text.replacing(/etclite version: .*\n| \(etclite \d.*\)/, with: "")

@@ -74,7 +74,8 @@ struct EtcdctlDefaultsTests {
     /// etcd serves gRPC only to clients that ask for HTTP/2 in ALPN.
     @Test(.enabled(if: Program.isInstalled("etcd"), "needs etcd"))
     func putReachesEtcdOverTLSWithoutTheGateway() throws {
-        let (testDir, authority) = (try TestDirectory(), try TestAuthority())
+        let testDir = try TestDirectory()
+        let authority = try TestAuthority()
         let member = try EncryptedMember("m", in: testDir, program: "etcd")
         try member.trust(authority)
         try member.certify(by: authority)
@@ -87,7 +88,8 @@ struct EtcdctlDefaultsTests {
     }
 
     @Test func aPortWithoutGRPCIsReportedButServesV2Keys() throws {
-        let (testDir, port) = (try TestDirectory(), try Ports.free())
+        let testDir = try TestDirectory()
+        let port = try Ports.free()
         let server = try Server(spawning: testDir("data"), flags: ["--listen-client-http-urls=http://127.0.0.1:\(port)"])
         try #require(eventually(within: Server.startSeconds) { server.log.contains("ready to serve client requests") })
         _ = try HTTPClient(port: port).put("/k", "two")

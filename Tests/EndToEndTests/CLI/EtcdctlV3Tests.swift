@@ -140,7 +140,8 @@ struct EtcdctlV3Tests {
     @Test("etcdctl make-mirror copies a prefix between two etclite servers, including later puts and deletes")
     func makeMirrorCopiesExistingKeysAndChanges() throws {
         let testDir = try TestDirectory()
-        let (source, target) = (try Server(testDir("source")), try Server(testDir("target")))
+        let source = try Server(testDir("source"))
+        let target = try Server(testDir("target"))
         for key in ["/from/a", "/from/b", "/other"] { try etcdctl(source, "put", key, "1") }
         let mirror = try Child(
             "etcdctl",
@@ -174,7 +175,8 @@ struct EtcdctlV3Tests {
         let first = try etcdctl(server, "endpoint", "hashkv")
         #expect(first.hasPrefix("127.0.0.1:\(server.port), "))
         try etcdctl(server, "put", "k", "2")
-        let (now, then) = (try etcdctl(server, "endpoint", "hashkv"), try etcdctl(server, "endpoint", "hashkv", "--rev=2"))
+        let now = try etcdctl(server, "endpoint", "hashkv")
+        let then = try etcdctl(server, "endpoint", "hashkv", "--rev=2")
         #expect(now != first && then == first)
     }
 }

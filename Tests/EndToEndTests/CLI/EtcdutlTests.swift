@@ -67,7 +67,8 @@ struct EtcdutlTests {
 
     @Test(.enabled(if: Program.isInstalled("etcd"), "needs etcd"))
     func etcdsOwnDatabaseHasEtcdsHashAndIsRestoredOnlyWithSkipHashCheck() throws {
-        let (port, peer) = (try Ports.free(), "http://127.0.0.1:\(try Ports.free())")
+        let port = try Ports.free()
+        let peer = "http://127.0.0.1:\(try Ports.free())"
         let url = "http://127.0.0.1:\(port)"
         let etcd = try Child(
             "etcd",
@@ -111,7 +112,8 @@ struct EtcdutlTests {
             let volume = testDir("volume\(number)")
             try makeDirectory("volume\(number)/lost+found")
             chmod(volume, 0o750)
-            var (before, after) = (stat(), stat())
+            var before = stat()
+            var after = stat()
             stat(volume, &before)
             for target in [volume, testDir("missing\(number)/parents/data")] {
                 let run = try Run(Program.offlineTool, command + [target])

@@ -34,7 +34,8 @@ struct OfflineHistoryTests {
     }
 
     @Test func deletedKeysAreReadableAfterCompactionWhileRunningAndAfterAKill() throws {
-        let (data, binary) = (testDir("data"), [0, 255, 10, 13, 27, 0] as [UInt8])
+        let data = testDir("data")
+        let binary = [0, 255, 10, 13, 27, 0] as [UInt8]
         let server = try Server(data)
         let client = V3JSONClient(port: server.port)
         _ = try client.call("kv/put", ["key": V3JSONClient.base64("/app/binary"), "value": Data(binary).base64EncodedString()])
@@ -75,9 +76,11 @@ struct OfflineHistoryTests {
     }
 
     @Test func backupAnswersOnlyForItsLastState() throws {
-        let (data, backup) = (testDir("data"), testDir("backup"))
+        let data = testDir("data")
+        let backup = testDir("backup")
         let server = try Server(data)
-        let (v2, v3) = (server.client(), V3JSONClient(port: server.port))
+        let v2 = server.client()
+        let v3 = V3JSONClient(port: server.port)
         let beforeRemoval = try v2.put("/old/child", "gone").index
         _ = try v2.request("DELETE", "/v2/keys/old?recursive=true")
         try v2.put("/new/k", "2")
@@ -176,7 +179,8 @@ struct OfflineHistoryTests {
     private func write(to member: LocalCluster.Member, after snapshots: [Snapshot], _ random: inout SeededGenerator) throws
         -> Snapshot
     {
-        let (api, directory) = (random.pick(["--v2", "--v3"]), random.pick(["/a", "/a-b", "/c"]))
+        let api = random.pick(["--v2", "--v3"])
+        let directory = random.pick(["/a", "/a-b", "/c"])
         var values = snapshots.last { $0.api == api }?.values ?? [:]
         let client = V3JSONClient(port: member.port)
         let revision: Int64
@@ -187,9 +191,8 @@ struct OfflineHistoryTests {
                 ? deleteRange(directory + "/", with: client)
                 : Int64(member.client().request("DELETE", "/v2/keys\(directory)?recursive=true").index)
         } else {
-            let (key, value) = (
-                "\(directory)/\(random.below(4))", "\(snapshots.count)" + String(repeating: "+", count: random.below(300))
-            )
+            let key = "\(directory)/\(random.below(4))"
+            let value = "\(snapshots.count)" + String(repeating: "+", count: random.below(300))
             values[key] = value
             revision = try api == "--v3" ? client.put(key, value) ?? 0 : Int64(member.client().put(key, value).index)
         }

@@ -21,7 +21,9 @@ struct OfflineInspectionTests {
     }
 
     private func write(to server: Server) throws {
-        let (v2, v3, base64) = (server.client(), V3JSONClient(port: server.port), V3JSONClient.base64)
+        let v2 = server.client()
+        let v3 = V3JSONClient(port: server.port)
+        let base64 = V3JSONClient.base64
         try #require(try v2.put("/dir/a", "1").isSuccess)
         try #require(try !v2.put("/dir/a", "2", ["prevValue": "wrong"]).isSuccess)
         try #require(try v2.request("DELETE", "/v2/keys/dir?recursive=true").isSuccess)
@@ -107,7 +109,8 @@ struct OfflineInspectionTests {
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         try cluster.start()
         let leader = try cluster.leader()
-        let (behind, other) = (cluster.followers(of: leader)[0], cluster.followers(of: leader)[1])
+        let behind = cluster.followers(of: leader)[0]
+        let other = cluster.followers(of: leader)[1]
         try behind.stop()
         try #require(try leader.client().put("/last", "1").isSuccess)
         // Otherwise the files may not show yet that the member's client URLs are committed.

@@ -17,7 +17,8 @@ struct PackageTests {
         .enabled(if: hasShell, "needs bash and gzip"))
     func installIsIdempotentAndSupportsEtcdNames() throws {
         let testDir = try TestDirectory()
-        let (plain, named) = (testDir("plain"), testDir("named"))
+        let plain = testDir("plain")
+        let named = testDir("named")
         #expect(try Self.install(["--prefix", plain]).succeeded)
         for _ in 1...2 {
             let run = try Self.install(["--prefix", named, "--etcd-names"])

@@ -44,7 +44,8 @@ final class SourceKindTests {
 
     private static let commands: [Command] = {
         let list = "; utl ls $NEW --v3"
-        let (one, two) = ("v3 keys: +[12]", "v3 keys: +2")
+        let one = "v3 keys: +[12]"
+        let two = "v3 keys: +2"
         return [
             Command(line: "utl get $S /first/k --v3; utl get $S /second/k --v3", first: "one\n", both: "two\n"),
             Command(line: "utl ls $S"), Command(line: "utl du $S / --v3"), Command(line: "utl log $S"),

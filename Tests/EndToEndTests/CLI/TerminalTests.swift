@@ -34,8 +34,11 @@ struct TerminalTests {
         .enabled(if: Program.isInstalled("script"), "needs script of bsdutils"))
     func closingTerminalStopsServerCleanly() throws {
         let testDir = try TestDirectory()
-        let (port, peer, log) = (try Ports.free(), try Ports.free(), testDir("log"))
-        let (url, peerURL) = ("http://127.0.0.1:\(port)", "http://127.0.0.1:\(peer)")
+        let port = try Ports.free()
+        let peer = try Ports.free()
+        let log = testDir("log")
+        let url = "http://127.0.0.1:\(port)"
+        let peerURL = "http://127.0.0.1:\(peer)"
         let line = [
             Program.server, "--data-dir", testDir("data"), "--log-outputs", log, "--listen-client-urls", url,
             "--advertise-client-urls", url,

@@ -14,7 +14,8 @@ struct ClosedPeerPortTests {
     @Test("It joins over TLS by a snapshot, which has an alarm without a member, and serves as follower and as leader")
     func memberJoinsFollowsAndLeads() throws {
         let testDir = try TestDirectory()
-        let (first, hidden) = (try ManualMember("a", in: testDir), try ManualMember("b", in: testDir))
+        let first = try ManualMember("a", in: testDir)
+        let hidden = try ManualMember("b", in: testDir)
         func url(_ port: UInt16) -> String { "https://127.0.0.1:\(port)" }
         func start(_ member: ManualMember, listeningOn port: UInt16, _ flags: [String]) throws {
             let common = [

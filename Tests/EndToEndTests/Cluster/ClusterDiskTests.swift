@@ -65,7 +65,8 @@ struct ClusterDiskTests {
         let cluster = try LocalCluster(
             ["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "20"], directories: ["c": disk.path + "/data"])
         try cluster.start()
-        let (full, others) = (try cluster["c"], [try cluster["a"], try cluster["b"]])
+        let full = try cluster["c"]
+        let others = [try cluster["a"], try cluster["b"]]
         func rejections() -> Int { others.map { $0.log.components(separatedBy: "was rejected: no space").count - 1 }.max() ?? 0 }
         try disk.fill("filler")
         let ledger = Ledger()

@@ -131,7 +131,8 @@ struct ClusterFullDiskTests {
         // The full member must not buffer the entries that it cannot store.
         try disk.whileFull("filler") {
             let memory = try #require(full.child).bytes(of: .anonymous)
-            let (value, count) = (String(repeating: "v", count: 500_000), 100)
+            let value = String(repeating: "v", count: 500_000)
+            let count = 100
             for number in 0..<count { #expect(try V3JSONClient(port: others[number % 2].port).put("/large", value) != nil) }
             let grown = try #require(full.child).bytes(of: .anonymous) - memory
             #expect(grown < count * value.utf8.count / 2, "grew by \(grown) bytes from \(memory)")

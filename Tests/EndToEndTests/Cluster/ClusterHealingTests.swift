@@ -150,7 +150,8 @@ struct ClusterHealingTests {
             try member.stop()
             member.environment = ["ETCLITE_HEAL_SECONDS": "1"]
         }
-        let (diverged, corrupt) = (cluster.members[0], cluster.members[1])
+        let diverged = cluster.members[0]
+        let corrupt = cluster.members[1]
         try Files.write([], to: diverged.directory + "/member/diverged")
         try diverged.spawn()
         try diverged.awaitLog("this member has diverged from the majority")

@@ -11,10 +11,12 @@ struct ClusterIdentityTests {
         let second = try LocalCluster(["d", "e", "f"], in: testDir, usesFaultNetwork: true, token: "second")
         try first.start()
         try second.start()
-        let (firstNetwork, secondNetwork) = (try #require(first.network), try #require(second.network))
+        let firstNetwork = try #require(first.network)
+        let secondNetwork = try #require(second.network)
         #expect(try first.members[0].client().put("/whose", "first").isSuccess)
         #expect(try second.members[0].client().put("/whose", "second").isSuccess)
-        let (c, f) = (try first["c"], try second["f"])
+        let c = try first["c"]
+        let f = try second["f"]
         // Swap the two members' addresses.
         firstNetwork.redirect("c", to: f.listenPeerPort)
         secondNetwork.redirect("f", to: c.listenPeerPort)

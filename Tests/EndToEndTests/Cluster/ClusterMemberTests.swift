@@ -16,7 +16,8 @@ struct ClusterMemberTests {
         try cluster.start()
         let leader = try cluster.leader()
         let others = cluster.followers(of: leader)
-        let (leaving, third) = (others[0], others[1])
+        let leaving = others[0]
+        let third = others[1]
         let id = try leaving.id()
         #expect(try third.client().put("/known", "1").isSuccess)
 
@@ -44,7 +45,9 @@ struct ClusterMemberTests {
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--strict-reconfig-check=false"])
         try cluster.start()
         let ledger = Ledger()
-        let (a, b, c) = (try cluster["a"], try cluster["b"], try cluster["c"])
+        let a = try cluster["a"]
+        let b = try cluster["b"]
+        let c = try cluster["c"]
         let load = Load(on: [a.port, b.port], ledger, .init(writers: 4, isPersistent: true, timeoutSeconds: 10))
         load.throttle()
         func expectProgress(_ context: String) {
@@ -133,7 +136,8 @@ struct ClusterMemberTests {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         try cluster.start()
-        let (a, c) = (try cluster["a"], try cluster["c"])
+        let a = try cluster["a"]
+        let c = try cluster["c"]
         let id = try c.id()
         c.kill()
         let response = try a.client().request("POST", "/v2/members", json: "{\"peerURLs\":[\"http://127.0.0.1:1\"]}")
@@ -168,7 +172,8 @@ struct ClusterMemberTests {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         try cluster.start()
-        let (a, c) = (try cluster["a"], try cluster["c"])
+        let a = try cluster["a"]
+        let c = try cluster["c"]
         try changePeerURL(c, by: a)
         // Without b, the quorum needs the moved member.
         try cluster["b"].kill()
@@ -183,7 +188,9 @@ struct ClusterMemberTests {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--strict-reconfig-check=false"])
         try cluster.start()
-        let (a, b, c) = (try cluster["a"], try cluster["b"], try cluster["c"])
+        let a = try cluster["a"]
+        let b = try cluster["b"]
+        let c = try cluster["c"]
         b.kill()
         let d = try cluster.add("d", by: a)
         try d.start()
@@ -206,7 +213,9 @@ struct ClusterMemberTests {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         try cluster.start()
-        let (a, b, c) = (try cluster["a"], try cluster["b"], try cluster["c"])
+        let a = try cluster["a"]
+        let b = try cluster["b"]
+        let c = try cluster["c"]
         b.kill()
         try changePeerURL(c, by: a)
         a.kill()

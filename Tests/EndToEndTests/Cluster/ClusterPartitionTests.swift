@@ -37,7 +37,8 @@ struct ClusterPartitionTests {
     @Test("A partitioned leader is replaced, fails requests that need a quorum, serves non-quorum reads, and later catches up")
     func partitionedLeaderServesOnlyLocalReadsAndCatchesUp() throws {
         let fixture = try PartitionFixture()
-        let (leader, others) = (fixture.leader, fixture.others)
+        let leader = fixture.leader
+        let others = fixture.others
         #expect(try leader.client().put("/value", "old").isSuccess)
         for other in others { #expect(try eventually { try other.client().get("/value").decodeBody().node?.value == "old" }) }
         fixture.network.partition([leader.name], from: fixture.names)

@@ -146,7 +146,8 @@ struct ClusterSnapshotTests {
     @Test("The transfer succeeds after a sender crashes while it prepares the snapshot")
     func transferSucceedsAfterSenderCrash() throws {
         let (cluster, ledger) = try LaggingClusterFixture.freshCopy()
-        let (lagging, senders) = (try cluster["c"], [try cluster["a"], try cluster["b"]])
+        let lagging = try cluster["c"]
+        let senders = [try cluster["a"], try cluster["b"]]
         for sender in senders {
             sender.environment = ["ETCLITE_FAILPOINT": "snapshot.copied"]
             try sender.spawn()
@@ -178,9 +179,9 @@ struct ClusterSnapshotTests {
         let isolated = try #require(cluster.followers(of: try cluster.leader()).first)
         let others = cluster.members.filter { $0 !== isolated }
         #expect(try isolated.client().put("/old", "1").isSuccess)
-        let (once, never, stream) = (
-            isolated.client(timeoutSeconds: 60), isolated.client(timeoutSeconds: 60), isolated.client(timeoutSeconds: 60)
-        )
+        let once = isolated.client(timeoutSeconds: 60)
+        let never = isolated.client(timeoutSeconds: 60)
+        let stream = isolated.client(timeoutSeconds: 60)
         for (watcher, key, query) in [(once, "/missed", ""), (never, "/never", ""), (stream, "/old", "stream=true")] {
             #expect(try watcher.watch(key, query).status == 200)
         }

@@ -66,7 +66,8 @@ struct ClusterTimeoutTests {
         try cluster.start()
         let leader = try cluster.leader()
         let others = cluster.followers(of: leader)
-        let (follower, third) = (others[0], others[1])
+        let follower = others[0]
+        let third = others[1]
         #expect(try follower.client().put("/before", "1").isSuccess)
         // The follower receives from both peers but cannot send to either.
         for other in [leader, third] { network.set(.stall, from: follower.name, to: other.name) }

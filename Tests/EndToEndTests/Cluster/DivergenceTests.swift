@@ -34,7 +34,9 @@ struct DivergenceTests {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         try cluster.start()
-        let (good, other, diverged) = (cluster.members[0], cluster.members[1], cluster.members[2])
+        let good = cluster.members[0]
+        let other = cluster.members[1]
+        let diverged = cluster.members[2]
         let id = try diverged.id()
         try #require(try V3JSONClient(port: diverged.port).put("k", "1") != nil)
         try injectDivergence(in: diverged)

@@ -88,7 +88,9 @@ struct LostPageWriteTests {
     @Test(arguments: [false, true])
     func senderOfARejectedSnapshotChecksItselfAndHeals(isReceiverHealing: Bool) throws {
         let (cluster, pages) = try makeCluster()
-        let (bad, sound, receiver) = (try cluster["a"], try cluster["b"], try cluster["c"])
+        let bad = try cluster["a"]
+        let sound = try cluster["b"]
+        let receiver = try cluster["c"]
         if !isReceiverHealing { try receiver.stop() }
         try compactLogs(of: cluster)
         for member in cluster.running { try member.stop() }

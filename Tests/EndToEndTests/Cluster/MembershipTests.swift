@@ -25,7 +25,9 @@ struct MembershipTests {
     func clusterGrowsToThreeAndShrinksToOne() throws {
         let testDir = try TestDirectory()
         let members = try ["a", "b", "c"].map { try ManualMember($0, in: testDir) }
-        let (a, b, c) = (members[0], members[1], members[2])
+        let a = members[0]
+        let b = members[1]
+        let c = members[2]
         try a.spawn([a])
         try a.awaitReady()
         #expect(try a.client().put("/x", "1").isSuccess)

@@ -35,7 +35,8 @@ struct PeerNameTests {
     }
 
     @Test func wildcardCertificateMatchesAnyPointerRecord() throws {
-        let (files, authority) = (try TestDirectory(), try TestAuthority())
+        let files = try TestDirectory()
+        let authority = try TestAuthority()
         try Files.write(Array(authority.certificate.utf8), to: files("ca.pem"))
         try authority.issue("peer", hosts: ["*.peers.test"]).write(to: files.path, as: "peer")
         let pointers = ["a.clients.test", "a.peers.test", "a.metrics.test"].map { "--ptr-record=1.0.77.10.in-addr.arpa,\($0)" }

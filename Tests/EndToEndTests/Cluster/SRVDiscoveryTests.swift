@@ -108,8 +108,10 @@ struct SRVDiscoveryTests {
     func sslRecordsAreUsedAndUntrustedEndpointsSkipped() throws {
         let testDir = try TestDirectory()
         let network = try network(in: testDir, service: "-ssl")
-        let (authority, other) = (try TestAuthority(), try TestAuthority("Another CA"))
-        let (ca, otherCA) = (testDir("ca.pem"), testDir("other.pem"))
+        let authority = try TestAuthority()
+        let other = try TestAuthority("Another CA")
+        let ca = testDir("ca.pem")
+        let otherCA = testDir("other.pem")
         try authority.certificate.write(toFile: ca, atomically: true, encoding: .utf8)
         try other.certificate.write(toFile: otherCA, atomically: true, encoding: .utf8)
         let hosts = (0..<3).flatMap { ["infra\($0).\(Self.domain)", address($0)] } + ["127.0.0.1"]

@@ -105,7 +105,9 @@ struct V3DiscoveryTests {
         try service.certify(by: authority)
         service.flags = service.tlsFlags() + service.tlsFlags("peer-")
         try service.start()
-        let (ca, cert, key) = ("/ca.pem", "/member.pem", "/member-key.pem")
+        let ca = "/ca.pem"
+        let cert = "/member.pem"
+        let key = "/member-key.pem"
         let files = service.certificates
         for words in [
             ["put", Self.prefix + "/_config/size", "1"], ["user", "add", "root:s3cret"], ["role", "add", "root"],

@@ -8,7 +8,8 @@ import Testing
 struct EventsTrialTests {
     @Test func onlyEventsGoToEtcliteAndSurviveItsKill() throws {
         let testDir = try TestDirectory()
-        let (etcd, events) = (try ManualMember("etcd", in: testDir), try ManualMember("events", in: testDir))
+        let etcd = try ManualMember("etcd", in: testDir)
+        let events = try ManualMember("events", in: testDir)
         try etcd.spawn(bootstrapFlags: ["--initial-cluster", "etcd=\(etcd.peerURL)"], program: "etcd")
         try events.spawn([events])
         for store in [etcd, events] { try store.awaitReady() }
@@ -35,7 +36,8 @@ struct EventsTrialTests {
         try #require(try kubernetes.kubectl("create", "deployment", "after", "--image=web").succeeded)
         try #require(eventually(within: 180, pause: ControlPlane.pollSeconds) { hasEvent(of: "after") }, "\(kubernetes.log)")
 
-        let (ours, theirs) = (try keys(in: events), try keys(in: etcd))
+        let ours = try keys(in: events)
+        let theirs = try keys(in: etcd)
         #expect(ours.count >= 2 && ours.allSatisfy { $0.hasPrefix("/registry/events/") }, "\(ours)")
         #expect(
             theirs.contains("/registry/configmaps/default/meanwhile") && !theirs.contains { $0.hasPrefix("/registry/events/") })

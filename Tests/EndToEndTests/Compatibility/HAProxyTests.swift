@@ -19,7 +19,8 @@ struct HAProxyTests {
 
         let pair = try authority.issue("haproxy", hosts: ["127.0.0.1"])
         try Files.write(Array((pair.certificate + pair.key).utf8), to: testDir("haproxy.pem"))
-        let (port, ca) = (try Ports.free(), member.certificates + "/ca.pem")
+        let port = try Ports.free()
+        let ca = member.certificates + "/ca.pem"
         let tls = "ssl crt \(testDir("haproxy.pem"))"
         let configuration = """
             global

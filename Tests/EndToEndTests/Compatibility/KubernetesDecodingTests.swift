@@ -58,7 +58,8 @@ struct KubernetesDecodingTests {
             "apiVersion": "example.com/v1", "kind": "Widget", "metadata": ["name": "strings"] as JSONValue, "list": texts,
             "map": JSONValue.object(texts.map { (Array($0.utf8), JSONValue($0)) }),
         ]
-        let (path, file) = ("/apis/example.com/v1/namespaces/default/widgets", store.testDir("widget.json"))
+        let path = "/apis/example.com/v1/namespaces/default/widgets"
+        let file = store.testDir("widget.json")
         try Files.write(Array(widget.line.utf8), to: file)
         try #require(
             try eventually(within: 90, pause: ControlPlane.pollSeconds) {
@@ -95,7 +96,8 @@ struct KubernetesDecodingTests {
 
     /// Reads at the object's own revision, because the controllers go on writing.
     private func storedYAML(of object: JSONValue) throws -> String {
-        let (key, revision) = (key(of: object), object.member("metadata", "resourceVersion")?.scalarText ?? "")
+        let key = key(of: object)
+        let revision = object.member("metadata", "resourceVersion")?.scalarText ?? ""
         #expect(ObjectKey(key.bytes()) == key)
         let response = try store.v3.call("kv/range", ["key": Data(key.bytes()).base64EncodedString(), "revision": revision])
         guard let state = (response?["kvs"] as? [[String: String]])?.first, let value = Data(base64Encoded: state["value"] ?? ""),

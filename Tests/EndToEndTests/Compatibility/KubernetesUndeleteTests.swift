@@ -16,7 +16,8 @@ struct KubernetesUndeleteTests {
     @Test(.enabled(if: Program.isInstalled("etcd"), "needs etcd"))
     func deletedObjectsReturnAndStayOnARecordedEtcd() throws {
         let testDir = try TestDirectory()
-        let (etcd, metricsPort) = (try ManualMember("etcd", in: testDir), try Ports.free())
+        let etcd = try ManualMember("etcd", in: testDir)
+        let metricsPort = try Ports.free()
         try etcd.spawn(bootstrapFlags: ["--initial-cluster", "etcd=\(etcd.peerURL)"], program: "etcd")
         try #require(eventually { (try? V3JSONClient(port: etcd.port).range("/")) != nil }, "\(etcd.log)")
         let flags = ["--data-dir", testDir("recording"), "--listen-metrics-urls", "http://127.0.0.1:\(metricsPort)"]
@@ -46,7 +47,9 @@ private final class UndeleteRehearsal {
     private let environment: [String: String]
 
     init(in testDir: TestDirectory, port: UInt16, source: String? = nil) throws {
-        (self.testDir, self.source, store) = (testDir, source, V3JSONClient(port: port))
+        self.testDir = testDir
+        self.source = source
+        store = V3JSONClient(port: port)
         environment = ["ETCDCTL_ENDPOINTS": "127.0.0.1:\(port)", "ETCDCTL_COMMAND_TIMEOUT": "60s", "TMPDIR": testDir(".")]
         try Runbook("encrypt-kubernetes-secrets", in: testDir).run("1.", ["ENCRYPTION": testDir("encryption.yaml")])
         kubernetes = try ControlPlane(
@@ -204,13 +207,15 @@ private final class UndeleteRehearsal {
         var objects: [String: String] = [:]
         for var item in try #require(list?["items"] as? [[String: Any]]) {
             var metadata = try #require(item["metadata"] as? [String: Any])
-            let (kind, name) = (item["kind"] as? String ?? "", metadata["name"] as? String ?? "")
+            let kind = item["kind"] as? String ?? ""
+            let name = metadata["name"] as? String ?? ""
             if ["Pod", "Endpoints"].contains(kind) || ["kube-root-ca.crt", "default"].contains(name) {
                 objects["\(kind) \(metadata["namespace"] ?? "")/\(metadata["generateName"] ?? name)", default: ""] += "one "
                 continue
             }
             metadata["resourceVersion"] = nil
-            (item["metadata"], item["status"]) = (metadata, nil)
+            item["metadata"] = metadata
+            item["status"] = nil
             objects["\(item["kind"] ?? "") \(metadata["namespace"] ?? "")/\(metadata["name"] ?? "")"] = String(
                 decoding: try JSONSerialization.data(withJSONObject: item, options: .sortedKeys), as: UTF8.self)
         }
@@ -225,7 +230,8 @@ private final class UndeleteRehearsal {
     }
 
     private func count(_ prefix: String) throws -> Int {
-        let (start, end) = (V3JSONClient.base64("/registry/" + prefix), V3JSONClient.base64("/registry/\(prefix)~"))
+        let start = V3JSONClient.base64("/registry/" + prefix)
+        let end = V3JSONClient.base64("/registry/\(prefix)~")
         let response = try #require(try store.call("kv/range", ["key": start, "range_end": end, "count_only": true]))
         return Int(response["count"] as? String ?? "0") ?? 0
     }

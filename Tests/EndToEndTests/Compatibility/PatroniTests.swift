@@ -13,7 +13,8 @@ struct PatroniTests {
     private let members: [EncryptedMember]
 
     init() throws {
-        (testDir, authority) = (try TestDirectory(), try TestAuthority())
+        testDir = try TestDirectory()
+        authority = try TestAuthority()
         members = try ["a", "b", "c"].map { [testDir] in try EncryptedMember($0, in: testDir) }
         for member in members {
             try member.trust(authority)
@@ -64,10 +65,8 @@ struct PatroniTests {
             {hosts: [\(hosts)], protocol: https, cacert: "{files}/ca.pem", cert: "{files}/patroni.pem", key: "{files}/patroni-key.pem",
                    username: patroni, password: p}
             """
-        let (one, two) = (
-            try PatroniNode("one", in: testDir, etcd: etcd, files: files),
-            try PatroniNode("two", in: testDir, etcd: etcd, files: files)
-        )
+        let one = try PatroniNode("one", in: testDir, etcd: etcd, files: files)
+        let two = try PatroniNode("two", in: testDir, etcd: etcd, files: files)
         let nodes = [one, two]
         try one.start()
         try awaitLeader("one", nodes)
@@ -139,10 +138,8 @@ struct PatroniV3Tests {
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         try cluster.start()
         let hosts = cluster.ports.map { "\"127.0.0.1:\($0)\"" }.joined(separator: ", ")
-        let (one, two) = (
-            try PatroniNode("one", in: testDir, api: "etcd3", etcd: "{hosts: [\(hosts)]}"),
-            try PatroniNode("two", in: testDir, api: "etcd3", etcd: "{hosts: [\(hosts)]}")
-        )
+        let one = try PatroniNode("one", in: testDir, api: "etcd3", etcd: "{hosts: [\(hosts)]}")
+        let two = try PatroniNode("two", in: testDir, api: "etcd3", etcd: "{hosts: [\(hosts)]}")
         func keyState(_ name: String) throws -> V3JSONClient.KeyState? {
             for member in cluster.members where member.isRunning {
                 return try V3JSONClient(port: member.port).range("/service/demo/").states.first {

@@ -11,7 +11,8 @@ struct PythonClientTests {
     func sessionOutputMatchesEtcd(with server: String) throws {
         if server == "etcd", !Program.isEtcd34("etcd") { return }
         let testDir = try TestDirectory()
-        let (authority, other) = (try TestAuthority(), try TestAuthority("Another CA"))
+        let authority = try TestAuthority()
+        let other = try TestAuthority("Another CA")
         let member = try EncryptedMember("m", in: testDir, program: server == "etcd" ? "etcd" : Program.server)
         try member.trust(authority)
         try member.certify(by: authority)
@@ -22,7 +23,8 @@ struct PythonClientTests {
         let run = try Run(
             Program.python.path, [Self.clients + "python-etcd.py", "\(member.port)", member.certificates], seconds: 120)
         let expected = String(decoding: try Files.read(Self.clients + "python-etcd.txt"), as: UTF8.self)
-        let (actualLines, expectedLines) = (run.text.split(separator: "\n"), expected.split(separator: "\n"))
+        let actualLines = run.text.split(separator: "\n")
+        let expectedLines = expected.split(separator: "\n")
         for (one, other) in zip(actualLines, expectedLines) where one != other {
             Issue.record("actual   \(one)\nexpected \(other)")
         }

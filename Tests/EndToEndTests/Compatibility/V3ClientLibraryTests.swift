@@ -30,7 +30,8 @@ struct V3ClientLibraryTests {
     private func expectRecordedOutput(_ name: String) throws {
         let run = try runScript(name + ".py", on: ["m"], seconds: 120)
         let expected = String(decoding: try Files.read(Repository.endToEndTests + "/Clients/" + name + ".txt"), as: UTF8.self)
-        let (actualLines, expectedLines) = (run.text.split(separator: "\n"), expected.split(separator: "\n"))
+        let actualLines = run.text.split(separator: "\n")
+        let expectedLines = expected.split(separator: "\n")
         for (one, other) in zip(actualLines, expectedLines) where one != other {
             Issue.record("actual   \(one)\nexpected \(other)")
         }
@@ -96,7 +97,9 @@ struct V3ClientLibraryTests {
             message.append(UInt8(bytes >> 21))
             return try call("Put", message + [UInt8](repeating: 0x76, count: bytes))
         }
-        let (accepted, rejected, read) = (try put(bytes: 4_900_000), try put(bytes: 5_100_000), try call("Range", key))
+        let accepted = try put(bytes: 4_900_000)
+        let rejected = try put(bytes: 5_100_000)
+        let read = try call("Range", key)
         #expect(accepted.contains("grpc-status: 0"), "\(accepted)")
         #expect(rejected.contains("etcdserver: request is too large"), "\(rejected)")
         #expect(Files.size(testDir("answer")) / 1000 == 4900, "\(read)")

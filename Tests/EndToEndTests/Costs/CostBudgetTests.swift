@@ -21,7 +21,8 @@ struct CostBudgetTests {
         for row in rows {
             let budgets = row[2...].map { $0.hasPrefix("(") && !Self.isOptimized ? nil : $0.trimmingCharacters(in: ["(", ")"]) }
             guard budgets.contains(where: { $0 != nil }) else { continue }
-            let (request, batch) = (try #require(CountedServer.Request(rawValue: row[0])), try #require(Int(row[1])))
+            let request = try #require(CountedServer.Request(rawValue: row[0]))
+            let batch = try #require(Int(row[1]))
             let counts =
                 batch == 1 || request == .get
                 ? try server.typicalCounts(of: request, inBatchesOf: batch)
@@ -133,16 +134,26 @@ private final class CountedServer {
         }
     }
 
-    private static func put(_ key: String) -> Etcdserverpb_PutRequest { .with { ($0.key, $0.value) = (Data(key.utf8), value) } }
+    private static func put(_ key: String) -> Etcdserverpb_PutRequest { .with {
+        $0.value = value
+        $0.key = Data(key.utf8)
+     } }
 
     private static func range(_ key: String, _ end: String = "") -> Etcdserverpb_RangeRequest {
-        .with { ($0.key, $0.rangeEnd) = (Data(key.utf8), Data(end.utf8)) }
+        .with {
+            $0.key = Data(key.utf8)
+            $0.rangeEnd = Data(end.utf8)
+         }
     }
 
     /// The transaction with which kube-apiserver writes.
     private static func create(_ key: String) -> Etcdserverpb_TxnRequest {
         .with {
-            $0.compare = [.with { ($0.key, $0.target, $0.modRevision) = (Data(key.utf8), .mod, 0) }]
+            $0.compare = [.with {
+                $0.key = Data(key.utf8)
+                $0.target = .mod
+                $0.modRevision = 0
+             }]
             $0.success = [.with { $0.requestPut = put(key) }]
             $0.failure = [.with { $0.requestRange = range(key) }]
         }
@@ -188,7 +199,8 @@ private final class BatchConnection {
     }
 
     private func receive(ends: Int, bytes: Int) throws {
-        var (ends, bytes) = (ends, bytes)
+        var ends = ends
+        var bytes = bytes
         while ends > 0 || bytes > 0 {
             let header = try socket.receive(9)
             let payload = try socket.receive(header[..<3].reduce(0) { $0 << 8 | Int($1) })

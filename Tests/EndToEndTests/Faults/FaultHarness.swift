@@ -123,7 +123,8 @@ final class FaultHarness: @unchecked Sendable {
     /// - Throws: If a member acknowledges no write for `Scale.maxGapSeconds`.
     func expectServed(_ members: [LocalCluster.Member], seconds: Double? = nil, valueBytes: Int) throws {
         let value = String(repeating: "e", count: valueBytes)
-        let (ports, end) = (members.map(\.port), monotonicSeconds + (seconds ?? scale.seconds))
+        let ports = members.map(\.port)
+        let end = monotonicSeconds + (seconds ?? scale.seconds)
         try Self.runInThreads(ports.count) { [scale] number in
             let client = HTTPClient(port: ports[number])
             var last = monotonicSeconds

@@ -42,7 +42,8 @@ final class Registers: Sendable {
         let histories = state.withLock { state in
             var histories = state.histories
             for (key, operation) in state.inFlight.values { histories[key, default: []].append(operation) }
-            (state.histories, state.inFlight) = ([:], [:])
+            state.histories = [:]
+            state.inFlight = [:]
             state.epoch += 1
             return histories
         }
@@ -76,7 +77,8 @@ final class Registers: Sendable {
             }
             var operation = begun
             let outcome = outcome(of: operation.action, key, client)
-            (operation.outcome, operation.returned) = (outcome, DispatchTime.now().uptimeNanoseconds)
+            operation.outcome = outcome
+            operation.returned = DispatchTime.now().uptimeNanoseconds
             state.withLock { state in
                 // If the operation is no longer in flight, `checkAndReset` has already checked it with an unknown outcome.
                 if state.inFlight.removeValue(forKey: number) != nil { state.histories[key, default: []].append(operation) }

@@ -22,7 +22,8 @@ struct ArchiveCommandTests {
             ls -l /proc/$$/fd > descriptors; echo %f >> names; mkdir -p remote; cp %p remote/%f
             """
         let server = try Server(testDir("data"), flags: flags(command))
-        let (client, history) = (server.client(), HistoryFiles(of: server))
+        let client = server.client()
+        let history = HistoryFiles(of: server)
         for number in 1...3 {
             try #require(try client.put("/\(number)", "1").isSuccess && eventually { history.closed.count >= number })
         }
@@ -135,7 +136,8 @@ struct ArchiveCommandTests {
         let rclone = try #require(Self.program("rclone"))
         try #require(eventually(within: 90) { (try? Socket(connectingTo: port)) != nil }, "\(weed.text.suffix(2000))")
 
-        let (age, key) = (try #require(Self.program("age")), testDir("key"))
+        let age = try #require(Self.program("age"))
+        let key = testDir("key")
         try #require(try Run(age + "-keygen", ["-o", key]).succeeded)
         let ship = "\(age) -e -i \(key) -o \(testDir("out")) %p && \(rclone) copyto \(testDir("out")) s3:etclite/%f.age"
         let server = try Server(testDir("data"), flags: flags(ship) + ["--history-retention", "2s"], environment: environment)

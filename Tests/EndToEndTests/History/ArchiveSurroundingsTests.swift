@@ -95,7 +95,8 @@ struct ArchiveSurroundingsTests {
 
     @Test(.enabled(if: PIDNamespace.isAvailable, "a PID namespace needs root"))
     func firstProcessWithIgnoredSIGCHLDArchivesAndReapsOrphans() throws {
-        let (port, peerPort) = (try Ports.free(), try Ports.free())
+        let port = try Ports.free()
+        let peerPort = try Ports.free()
         let url = "http://127.0.0.1:\(port)"
         let child = try Child(
             "unshare",

@@ -131,7 +131,8 @@ struct ArchiverTests {
     func killAtFailpointLosesNothing(failpoint: String) throws {
         let testDir = try TestDirectory()
         // A command outlives a killed server, so it renames its copy: verify must not find a half-written file.
-        let (copy, remote) = (testDir("copy.$$"), testDir("remote"))
+        let copy = testDir("copy.$$")
+        let remote = testDir("remote")
         let command = "mkdir -p \(remote) && install %p \(copy) && mv \(copy) \(remote)/%f"
         let more = ["--history-retention", "1s", "--archive-command", command]
         let server = try Server(

@@ -19,7 +19,8 @@ struct LastCopyTests {
     @Test func shortShortageOfSpaceKeepsAndContinuesTheHistory() throws {
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 100)
         let server = try Server(disk.path + "/data", environment: ["ETCLITE_LOW_DISK_SECONDS": "600"])
-        let (client, history) = (server.client(), HistoryFiles(of: server))
+        let client = server.client()
+        let history = HistoryFiles(of: server)
         try #require(try client.put("/key", "earlier").isSuccess && eventually { history.contains("earlier") })
         var status = statvfs()
         statvfs(disk.path, &status)

@@ -52,7 +52,8 @@ struct LiveHistoryAccessTests {
         // The cursor after the last visible key must not name the next key.
         let token = try #require(
             try member.v3.call("auth/authenticate", ["name": "alice", "password": "a"])?["token"] as? String)
-        let (url, index) = ("http://127.0.0.1:\(member.server.port)", try #require(history.objects.last?["index"]))
+        let url = "http://127.0.0.1:\(member.server.port)"
+        let index = try #require(history.objects.last?["index"])
         let page = try Run(
             "curl",
             [
@@ -92,7 +93,8 @@ struct LiveHistoryAccessTests {
     }
 
     @Test func aClientCertificateNamesTheUserUnlessTheRequestMayBeForged() throws {
-        let (testDir, authority) = (try TestDirectory(), try TestAuthority())
+        let testDir = try TestDirectory()
+        let authority = try TestAuthority()
         let member = try EncryptedMember("m", in: testDir)
         try member.trust(authority)
         try member.certify(by: authority)
@@ -128,7 +130,8 @@ struct LiveHistoryAccessTests {
     }
 
     @Test func theCertificateOfAProxyDoesNotOpenTheV2History() throws {
-        let (testDir, authority) = (try TestDirectory(), try TestAuthority())
+        let testDir = try TestDirectory()
+        let authority = try TestAuthority()
         let member = try EncryptedMember("m", in: testDir)
         try member.trust(authority)
         try member.certify(by: authority)

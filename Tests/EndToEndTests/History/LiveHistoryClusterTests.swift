@@ -42,7 +42,9 @@ struct LiveHistoryClusterTests {
     @Test func theWindowsOfSeveralMembersAreJoined() throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
-        let (a, b, c) = (try cluster["a"], try cluster["b"], try cluster["c"])
+        let a = try cluster["a"]
+        let b = try cluster["b"]
+        let c = try cluster["c"]
         c.flags += ["--history-retention", "0"]
         try cluster.start()
         /// Restarts a member that has applied everything, and changes its history in between.

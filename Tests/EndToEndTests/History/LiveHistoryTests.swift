@@ -67,7 +67,8 @@ struct LiveHistoryTests {
     @Test func pagesContinueWithinOneLargeDelete() throws {
         let member = try RevertFixture()
         // The values of the one deletion fill two pages.
-        let (keys, value) = ((10..<40).map { "/big/\($0)" }, String(repeating: "v", count: 100_000))
+        let keys = (10..<40).map { "/big/\($0)" }
+        let value = String(repeating: "v", count: 100_000)
         try member.put(Dictionary(uniqueKeysWithValues: keys.map { ($0, value) }), batch: 10)
         let before = try member.index()
         try member.ctl("del", "/big/", "--prefix")

@@ -19,7 +19,8 @@ struct LiveLoadTests {
             #expect(try groups("/none").isEmpty)
         }
         for api in ["v2", "v3"] {
-            var (cursors, request) = ([String](), ["key": "AA==", "rangeEnd": "AA==", "limit": 1] as [String: Any])
+            var cursors = [String]()
+            var request = ["key": "AA==", "rangeEnd": "AA==", "limit": 1] as [String: Any]
             repeat {
                 let json = String(decoding: try JSONSerialization.data(withJSONObject: request), as: UTF8.self)
                 let page = try member.v2.request("POST", "/etclite/inspect/\(api)/usage", json: json)
@@ -35,10 +36,13 @@ struct LiveLoadTests {
         let cluster = try LocalCluster(["a", "b"], in: testDir)
         try cluster.start()
         _ = try cluster.leader()
-        let (a, b) = (try cluster["a"], try cluster["b"])
+        let a = try cluster["a"]
+        let b = try cluster["b"]
         // `top` learns the client URL of b from a, which may apply that entry later than b does.
         _ = try a.files()
-        let (reader, writer, v2) = (V3JSONClient(port: b.port), V3JSONClient(port: a.port), b.client())
+        let reader = V3JSONClient(port: b.port)
+        let writer = V3JSONClient(port: a.port)
+        let v2 = b.client()
         let top = try Child(
             Program.client, ["top", "--endpoints", "127.0.0.1:\(a.port)", "--command-timeout", "60s", "--json"],
             output: testDir("top"))

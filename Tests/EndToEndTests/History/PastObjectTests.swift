@@ -82,7 +82,8 @@ struct PastObjectTests {
         func contents() throws -> String {
             try kubectl("get -n shop deploy/a job/a svc/a secret/a -o jsonpath={..image}{..clusterIP}{..data}")
         }
-        let (index, before) = (try store.index(), try contents())
+        let index = try store.index()
+        let before = try contents()
         try kubectl("set image -n shop deploy/a old=new")
         #expect(try kube(store, "history deployment a -n shop").text.contains("image: old -> new"))
         let revert =
@@ -121,7 +122,8 @@ struct PastObjectTests {
     }
 
     @Test func jsonHidesTheSecretDataThatTheTextHides() throws {
-        let (store, key) = (try RevertFixture(), "/registry/secrets/default/db")
+        let store = try RevertFixture()
+        let key = "/registry/secrets/default/db"
         try store.put([key: object("Secret", "db", #","data":{"password":"bmV3bmV3"}"#)])
         var outputs = [try store.ctl("history", key, "-w", "json"), try store.ctl("diff", "--from", "@1", "-w", "json")]
         for words in [["history", key], ["diff", "--from", "@1"], ["log"], ["ls", "--v3"], ["get", key, "--v3"]] {
@@ -157,7 +159,8 @@ struct PastObjectTests {
         try store.put(Dictionary(uniqueKeysWithValues: ordered), batch: 1)
         let to = try store.index()
         try store.ctl("del", "--prefix", "/registry/")
-        let (deleted, warning) = (try store.index(), "/registry/namespaces/shop will have a deletionTimestamp")
+        let deleted = try store.index()
+        let warning = "/registry/namespaces/shop will have a deletionTimestamp"
         #expect(try store.revert("/registry/", "--to", to, "--yes").text.contains(warning))
         #expect(
             try store.inspect("history", "/", "--prefix", "--since", deleted).objects.map { $0["key"] as? String }

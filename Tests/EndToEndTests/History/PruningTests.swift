@@ -79,7 +79,8 @@ struct PruningTests {
 
     @Test func dryRunChangesNothingAndKilledPruneIsContinued() throws {
         let keys = try write(["--history-retention", "2s"]) { _ in timeline.bases.count >= 5 }
-        let (arguments, before) = (["prune", archive, "--retention", "1s"], Files.names(timeline.path))
+        let arguments = ["prune", archive, "--retention", "1s"]
+        let before = Files.names(timeline.path)
         let dry = try Run(Program.offlineTool, arguments + ["--dry-run"])
         #expect(dry.succeeded && Files.names(timeline.path) == before, "\(dry.text)")
         for removed in 1...2 {

@@ -14,7 +14,9 @@ final class RecorderTests {
 
     init() throws {
         testDir = try TestDirectory()
-        (etcd, metricsPort, directory) = (try ManualMember("etcd", in: testDir), try Ports.free(), testDir("recording"))
+        etcd = try ManualMember("etcd", in: testDir)
+        metricsPort = try Ports.free()
+        directory = testDir("recording")
     }
 
     func startEtcd(_ flags: [String] = []) throws {
@@ -367,7 +369,8 @@ final class RecorderTests {
 
     @Test("A read-only user records over TLS, and logs in again when its token is revoked")
     func readOnlyUserRecordsOverTLS() throws {
-        let (member, authority) = (try EncryptedMember("secure", in: testDir, program: "etcd"), try TestAuthority())
+        let member = try EncryptedMember("secure", in: testDir, program: "etcd")
+        let authority = try TestAuthority()
         try member.trust(authority)
         try member.certify(by: authority)
         member.flags = member.tlsFlags() + member.tlsFlags("peer-") + Self.quickElection + ["--bcrypt-cost", "4"]

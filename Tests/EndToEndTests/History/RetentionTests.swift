@@ -13,7 +13,8 @@ struct RetentionTests {
     func deletedSecretExpires() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: ["--history-retention", "3s"])
-        let (client, history) = (V3JSONClient(port: server.port), HistoryFiles(of: server))
+        let client = V3JSONClient(port: server.port)
+        let history = HistoryFiles(of: server)
         try #require(try client.put("secret", "swordfish") != nil)
         let revision = try #require(
             try client.call("kv/deleterange", ["key": V3JSONClient.base64("secret")]).flatMap(V3JSONClient.revision))
@@ -38,7 +39,8 @@ struct RetentionTests {
     func sizeLimitKeepsNewestChanges() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: ["--history-max-bytes", "3000000", "--v2-max-events", "1"])
-        let (client, history) = (server.client(), HistoryFiles(of: server))
+        let client = server.client()
+        let history = HistoryFiles(of: server)
         for number in 0..<60 {
             try #require(try client.putWithoutEcho("/key", "value \(number) " + value).isSuccess)
             if number % 5 == 4 { try #require(eventually { history.contains("value \(number) ") }) }
@@ -93,7 +95,8 @@ struct RetentionTests {
         let server = try Server(
             disk.path + "/data", flags: ["--v2-max-events", "1", "--history-max-bytes", "10000000"],
             environment: ["ETCLITE_LOW_DISK_SECONDS": "1"])
-        let (client, history) = (server.client(), HistoryFiles(of: server))
+        let client = server.client()
+        let history = HistoryFiles(of: server)
         for _ in 0..<100 { try #require(try client.putWithoutEcho("/key", value).isSuccess) }
         try #require(eventually { history.bytes > 4 << 20 })
         var fillers: [String] = []
@@ -101,7 +104,8 @@ struct RetentionTests {
         func fillDisk() throws {
             var status = statvfs()
             statvfs(disk.path, &status)
-            let (path, bytes) = (disk.path + "/filler\(fillers.count)", Int(status.f_bavail * status.f_frsize) - (8 << 20))
+            let path = disk.path + "/filler\(fillers.count)"
+            let bytes = Int(status.f_bavail * status.f_frsize) - (8 << 20)
             guard bytes > 0 else { return }
             try Files.write([UInt8](repeating: 1, count: bytes), to: path)
             fillers.append(path)

@@ -122,7 +122,8 @@ struct RevertSourceTests {
         try store.put(["/app/a": "1", "/gone/a": "1"])
         try store.delete("/gone/a")
         try store.ctl("snapshot", "save", store.testDir("backup"))
-        let (live, backup) = (["--to", try store.index()], ["--source", store.testDir("backup")])
+        let live = ["--to", try store.index()]
+        let backup = ["--source", store.testDir("backup")]
         for source in [live, backup, live + ["--v2"]] {
             let run = try store.revert(["/typo/", "--dry-run"] + source)
             #expect(run.termination == .exit(1) && run.text.contains("/typo/ matches no"), "\(run.text)")

@@ -24,7 +24,8 @@ struct RevertTests {
         let to = try makeMistake(store).to
         let revision = try #require(try store.v3.put("/apple", "other"))
         try store.ctl("compaction", "\(revision)", "--physical")
-        let (wrong, beforeRevert) = (try store.values(), try store.index())
+        let wrong = try store.values()
+        let beforeRevert = try store.index()
         let watch = try Child(
             Program.client,
             ["--endpoints", "127.0.0.1:\(store.server.port)", "watch", "/", "--prefix", "--rev", "\(revision + 1)"],
@@ -161,7 +162,8 @@ struct RevertTests {
         // One key that is back already, one that is not, and one that another client puts back.
         try store.delete("/app/10000")
         try store.put(["/app/10088": "later", "/app/10089": "v89"])
-        (values["/app/10000"], values["/app/10088"]) = (nil, "later")
+        values["/app/10000"] = nil
+        values["/app/10088"] = "later"
         if isKilled {
             let run = try store.resume(from: revert.text)
             #expect(run.termination == .exit(1) && run.text.contains("2 conflicts left alone"), "\(run.text)")
@@ -227,7 +229,8 @@ struct RevertTests {
         var states = [(index: try store.index(), values: values, written: Set<String>())]
         for round in 0..<12 {
             for _ in 0..<6 {
-                let (key, value) = (random.pick(keys), random.chance(40) ? nil : "v\(random.below(3))")
+                let key = random.pick(keys)
+                let value = random.chance(40) ? nil : "v\(random.below(3))"
                 if let value { try store.put([key: value]) } else { try store.delete(key) }
                 let written: Set<String> = value == nil && values[key] == nil ? [] : [key]
                 values[key] = value
@@ -235,10 +238,14 @@ struct RevertTests {
             }
             let to = random.below(states.count)
             let until = to + random.below(states.count - to)
-            let (isForced, isDeletedOnly) = (random.chance(30), random.chance(30))
-            var (written, hasConflict) = (Set<String>(), false)
+            let isForced = random.chance(30)
+            let isDeletedOnly = random.chance(30)
+            var written = Set<String>()
+            var hasConflict = false
             for key in keys {
-                let (target, undone, current) = (states[to].values[key], states[until].values[key], values[key])
+                let target = states[to].values[key]
+                let undone = states[until].values[key]
+                let current = values[key]
                 if target == undone || target == current { continue }
                 if isDeletedOnly, target == nil || undone != nil && current != nil { continue }
                 if isDeletedOnly && current != nil

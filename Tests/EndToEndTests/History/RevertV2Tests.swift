@@ -60,7 +60,8 @@ struct RevertV2Tests {
     @Test func guardsKeepChangesThatAreMadeDuringTheRevert() throws {
         let store = try RevertFixture(isSlow: true)
         for key in (10..<40).map({ "/a/\($0)" }) + ["/x", "/y"] { try store.v2.put(key, "old") }
-        let (before, to) = (try store.nodes(), try store.index())
+        let before = try store.nodes()
+        let to = try store.index()
         try store.remove("/a")
         try store.remove("/x")
         for key in ["/y", "/z"] { try store.v2.put(key, "wrong") }
@@ -80,7 +81,8 @@ struct RevertV2Tests {
     @Test func replacementThatStoppedHalfwayIsFinished() throws {
         let store = try RevertFixture()
         try store.v2.put("/k/a", "v")
-        let (before, to) = (try store.nodes(), try store.index())
+        let before = try store.nodes()
+        let to = try store.index()
         try store.remove("/k")
         try store.v2.put("/k", "wrong")
         let until = try store.index()

@@ -22,7 +22,8 @@ struct RunbookTests {
 
     private func open(_ name: String, askingMember member: LocalCluster.Member) throws -> Runbook {
         let runbook = try Runbook(name, in: testDir)
-        (runbook.variables["ETCDCTL_ENDPOINTS"], runbook.variables["ARCHIVE"]) = (member.clientURL, testDir("archive"))
+        runbook.variables["ETCDCTL_ENDPOINTS"] = member.clientURL
+        runbook.variables["ARCHIVE"] = testDir("archive")
         return runbook
     }
 
@@ -130,7 +131,8 @@ struct RunbookTests {
 
     @Test func lostQuorum() throws {
         let cluster = try start(["a", "b", "c", "d"])
-        let (behind, best) = (cluster.members[0], cluster.members[1])
+        let behind = cluster.members[0]
+        let best = cluster.members[1]
         let runbook = try open("lost-quorum", askingMember: best)
         try behind.stop()
         _ = try cluster.leader()
@@ -175,7 +177,8 @@ struct RunbookTests {
     @Test func whoIsFillingTheDatabase() throws {
         let member = try start(["a"], settings: ["quota-backend-bytes: 2000000"]).members[0]
         let runbook = try open("who-fills-the-database", askingMember: member)
-        let (client, value) = (V3JSONClient(port: member.port), String(repeating: "x", count: 50_000))
+        let client = V3JSONClient(port: member.port)
+        let value = String(repeating: "x", count: 50_000)
         try put("/jobs/state/1", "running", on: member)
         var count = 0
         // Unflushed writes count by an estimate, so the first alarm may clear itself.

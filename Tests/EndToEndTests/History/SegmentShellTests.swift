@@ -7,7 +7,8 @@ struct SegmentShellTests {
     func documentedQueriesShowChanges() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
-        let (v3, history) = (V3JSONClient(port: server.port), HistoryFiles(of: server))
+        let v3 = V3JSONClient(port: server.port)
+        let history = HistoryFiles(of: server)
         try #require(try server.client().put("/app/a", "one").isSuccess && v3.put("/app/b", "two") != nil)
         try #require(try server.client().request("DELETE", "/v2/keys/app?recursive=true").isSuccess)
         try #require(try v3.call("kv/deleterange", ["key": V3JSONClient.base64("/app/b")]) != nil)
@@ -31,7 +32,8 @@ struct SegmentShellTests {
     func readLockCausesNoGap() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: ["--archive-dir", testDir("archive")])
-        let (client, history) = (server.client(), HistoryFiles(of: server))
+        let client = server.client()
+        let history = HistoryFiles(of: server)
         try #require(try client.put("/a", "before the lock").isSuccess && eventually { history.contains("before the lock") })
         let segment = history.path + "/" + (try #require(history.open.first))
         let shell = try Child(

@@ -17,7 +17,9 @@ struct SegmentValueTests {
         try #require(try V3JSONClient(port: server.port).put("/k/a", Self.value("A")) != nil)
         try server.stop()
         try server.restart()
-        let (v2, v3, base64) = (server.client(), V3JSONClient(port: server.port), { (text: String) in V3JSONClient.base64(text) })
+        let v2 = server.client()
+        let v3 = V3JSONClient(port: server.port)
+        let base64 = { (text: String) in V3JSONClient.base64(text) }
         for _ in 0..<2 { _ = try #require(try v3.call("kv/put", ["key": base64("/k/a"), "ignore_value": true])) }
         let puts = zip(["/k/a", "/k/b"], "BC").map { ["request_put": ["key": base64($0), "value": base64(Self.value($1))]] }
         _ = try #require(try v3.call("kv/txn", ["success": puts]))

@@ -100,7 +100,9 @@ struct UndeleteTests {
     }
 
     @Test func sourceOfAnotherKubernetesClusterNeedsAFlag() throws {
-        let (store, other, system) = (try RevertFixture(), try RevertFixture(), "/k8s/namespaces/kube-system")
+        let store = try RevertFixture()
+        let other = try RevertFixture()
+        let system = "/k8s/namespaces/kube-system"
         _ = try deleteNamespace(in: store, adding: [system: object("production")])
         try store.delete(namespace)
         let source = ["--source", store.testDir("data"), "--yes"]
@@ -148,7 +150,8 @@ struct UndeleteTests {
     }
 
     @Test func failsWhileAWorkloadLacksItsPods() throws {
-        let (store, set) = (try RevertFixture(), "/k8s/statefulsets/shop/db")
+        let store = try RevertFixture()
+        let set = "/k8s/statefulsets/shop/db"
         try store.put([namespace: object("shop"), set: object("db", #"},"status":{"replicas":1"#)])
         try store.delete(set)
         let words = ["undelete", "--since", "1h", "--yes", "--wait", "0s"]
@@ -158,7 +161,9 @@ struct UndeleteTests {
     }
 
     @Test func podWhoseVolumeIsGoneIsNotAwaited() throws {
-        let (store, set, claim) = (try RevertFixture(), "/k8s/statefulsets/shop/db", "/k8s/persistentvolumeclaims/shop/data")
+        let store = try RevertFixture()
+        let set = "/k8s/statefulsets/shop/db"
+        let claim = "/k8s/persistentvolumeclaims/shop/data"
         try store.put([
             namespace: object("shop"), set: object("db", #"},"status":{"replicas":1,"readyReplicas":1"#),
             claim: object("data", #"},"spec":{"volumeName":"gone""#),
@@ -172,7 +177,9 @@ struct UndeleteTests {
     }
 
     @Test func successorThatTheSourceMissedKeepsTheOlderObjectDeleted() throws {
-        let (stale, store, secret) = (try RevertFixture(), try RevertFixture(), "/k8s/secrets/shop/db")
+        let stale = try RevertFixture()
+        let store = try RevertFixture()
+        let secret = "/k8s/secrets/shop/db"
         for each in [stale, store] {
             try each.put([namespace: object("shop"), secret: object("revoked")])
             try each.delete(secret)
@@ -190,7 +197,8 @@ struct UndeleteTests {
     }
 
     @Test func failsIfTheSourceEndsDuringTheDeletion() throws {
-        let (stale, store) = (try RevertFixture(), try RevertFixture())
+        let stale = try RevertFixture()
+        let store = try RevertFixture()
         for each in [stale, store] { _ = try deleteNamespace(in: each, adding: ["/k8s/pods/shop/late": object("late")]) }
         for key in ["/k8s/pods/shop/late", namespace] { try store.delete(key) }
         let output = try kube(undelete + ["--source", stale.testDir("data"), "--yes"], store, status: 1)
@@ -198,10 +206,11 @@ struct UndeleteTests {
     }
 
     @Test func failsUntilTheEncryptedSecretOfACustomResourceIsBack() throws {
-        let (store, owner, secret) = (try RevertFixture(), "/k8s/example.com/dbs/shop/db", "/k8s/secrets/shop/sealed")
-        let (crd, claim) = (
-            "/k8s/apiextensions.k8s.io/customresourcedefinitions/dbs.example.com", "/k8s/persistentvolumeclaims/shop/new"
-        )
+        let store = try RevertFixture()
+        let owner = "/k8s/example.com/dbs/shop/db"
+        let secret = "/k8s/secrets/shop/sealed"
+        let crd = "/k8s/apiextensions.k8s.io/customresourcedefinitions/dbs.example.com"
+        let claim = "/k8s/persistentvolumeclaims/shop/new"
         try store.put([namespace: object("shop"), crd: object("crd"), owner: object("db"), secret: "k8s:enc:aescbc:v1:key:x"])
         try store.delete(owner)
         try store.put([claim: object("new")])
@@ -230,7 +239,8 @@ struct UndeleteTests {
     }
 
     @Test func youngHistoryIsListedAndControlCharactersAreEscaped() throws {
-        let (store, name) = (try RevertFixture(), "a\u{1b}[2J")
+        let store = try RevertFixture()
+        let name = "a\u{1b}[2J"
         try store.put(["/k8s/clusterroles/" + name: object("a")])
         try store.ctl("forget", "--before", "now", "--yes")
         try store.delete("/k8s/clusterroles/" + name)

@@ -36,7 +36,8 @@ struct WrongClockTests {
 
     @Test(arguments: [3600, -3600])
     func timeAtWhichTheClockWasWrongIsRejectedByAllCommands(error: Int) throws {
-        let (clock, files) = (try WrongClock(seconds: error), try TestDirectory())
+        let clock = try WrongClock(seconds: error)
+        let files = try TestDirectory()
         let store = try RevertFixture(flags: ["--archive-dir", files("archive")], environment: clock.environment)
         try store.put(["/k": "good"])
         try store.ctl("get", "/k")
@@ -78,7 +79,9 @@ struct WrongClockTests {
     }
 
     @Test func recorderRecordsStepsOfItsClock() throws {
-        let (clock, files, store) = (try WrongClock(), try TestDirectory(), try RevertFixture())
+        let clock = try WrongClock()
+        let files = try TestDirectory()
+        let store = try RevertFixture()
         let words = ["record", "--endpoints", "http://127.0.0.1:\(store.server.port)", "--data-dir", files("recording")]
         let recorder = try Child(Program.offlineTool, words, environment: clock.environment, output: files("log"))
         try #require(eventually(within: 60) { recorder.text.contains(" after revision ") }, "\(recorder.text)")
@@ -97,7 +100,8 @@ struct WrongClockTests {
     }
 
     @Test func oneRunWithASlowClockEndsNoTTL() throws {
-        let (clock, store) = (try WrongClock(seconds: -7200), try RevertFixture())
+        let clock = try WrongClock(seconds: -7200)
+        let store = try RevertFixture()
         try store.v2.put("/old", "v", ["ttl": "1000"])
         try store.server.stop()
         try store.server.restart(environment: clock.environment)
@@ -138,7 +142,8 @@ struct WrongClockTests {
     }
 
     @Test func memberWithAWrongClockIsOutvotedAndItsOffsetIsExported() throws {
-        let (clock, testDir) = (try WrongClock(seconds: 3600), try TestDirectory())
+        let clock = try WrongClock(seconds: 3600)
+        let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         try cluster["a"].environment = clock.environment
         try cluster.start()

@@ -14,7 +14,8 @@ struct ClusterEncryptionTests {
     private let authority: TestAuthority
 
     init() throws {
-        (testDir, authority) = (try TestDirectory(), try TestAuthority())
+        testDir = try TestDirectory()
+        authority = try TestAuthority()
     }
 
     private func cluster(_ flags: [String] = [], isAutomatic: Bool = false) throws -> [EncryptedMember] {
@@ -102,7 +103,8 @@ struct ClusterEncryptionTests {
         try authority.issue("client").write(to: client, as: "client")
         var settings = TLSSettings()
         settings.trustedCAFile = client + "/ca.pem"
-        (settings.certificateFile, settings.keyFile) = (client + "/client.pem", client + "/client-key.pem")
+        settings.certificateFile = client + "/client.pem"
+        settings.keyFile = client + "/client-key.pem"
         let load = TLSLoad(members.map(\.url), try TLSPolicy(settings))
         try load.awaitMore(50)
 

@@ -60,7 +60,8 @@ struct CrossAPITests {
         try cluster.start()
         try requireSuccess(cluster.leader().port, api: 3, "user add root:three", "user grant-role root root")
         let leader = try cluster.leader()
-        let (lagging, third) = (cluster.followers(of: leader)[0], cluster.followers(of: leader)[1])
+        let lagging = cluster.followers(of: leader)[0]
+        let third = cluster.followers(of: leader)[1]
         // The follower receives nothing more, but its proposals still reach the leader.
         for other in [leader, third] { network.set(.stall, from: other.name, to: lagging.name) }
         try #require(try leader.client().request("POST", "/v3/auth/enable", json: "{}").status == 200)

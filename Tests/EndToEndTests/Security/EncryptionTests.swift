@@ -9,7 +9,8 @@ struct EncryptionTests {
     private let authority: TestAuthority
 
     init() throws {
-        (testDir, authority) = (try TestDirectory(), try TestAuthority())
+        testDir = try TestDirectory()
+        authority = try TestAuthority()
     }
 
     private func member(_ name: String = "a", requiresCertificate: Bool = true, flags: [String] = []) throws -> EncryptedMember {
@@ -167,7 +168,8 @@ struct EncryptionTests {
     @Test("A client with a revoked certificate is rejected")
     func revokedClientCertificateIsRejected() throws {
         let member = try member()
-        let (alice, mallory) = (try authority.issue("alice"), try authority.issue("mallory"))
+        let alice = try authority.issue("alice")
+        let mallory = try authority.issue("mallory")
         try alice.write(to: member.certificates, as: "alice")
         try mallory.write(to: member.certificates, as: "mallory")
         let list = member.certificates + "/crl.pem"
@@ -317,7 +319,8 @@ struct EncryptionTests {
     @Test("One port serves both HTTP and HTTPS, and Unix sockets work with and without TLS")
     func sharedPortAndUnixSocketsServeBothSchemes() throws {
         let member = try member(requiresCertificate: false)
-        let (plainSocket, tlsSocket) = (testDir("clear.sock"), testDir("sealed.sock"))
+        let plainSocket = testDir("clear.sock")
+        let tlsSocket = testDir("sealed.sock")
         member.flags += [
             "--listen-client-urls", "\(member.url),http://127.0.0.1:\(member.port),unix://\(plainSocket),unixs://\(tlsSocket)",
         ]

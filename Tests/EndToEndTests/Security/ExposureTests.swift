@@ -5,7 +5,8 @@ import Testing
 struct ExposureTests {
     @Test(arguments: [true, false])
     func archiveCommandIsNeitherServedNorLogged(isFlag: Bool) throws {
-        let (testDir, command) = (try TestDirectory(), "PASSWORD=s3cret true %p %f")
+        let testDir = try TestDirectory()
+        let command = "PASSWORD=s3cret true %p %f"
         let server = try Server(
             testDir("data"), flags: isFlag ? ["--archive-command", command] : [],
             environment: isFlag ? [:] : ["ETCD_ARCHIVE_COMMAND": command])

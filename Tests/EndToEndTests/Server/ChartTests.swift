@@ -29,7 +29,8 @@ struct ChartTests {
     }
 
     @Test func valuesReplaceTheDefaults() throws {
-        let (plain, changed) = (try render([]), try render(Self.options))
+        let plain = try render([])
+        let changed = try render(Self.options)
         for text in ["replicas: 3", "kind: Secret", "--client-cert-auth", "kind: NetworkPolicy"] {
             #expect(plain.contains(text) && !changed.contains(text), "\(text)")
         }

@@ -115,7 +115,8 @@ struct ClientPortTests {
     @Test("0.0.0.0 accepts both IPv4 and IPv6 connections")
     func wildcardAddressAcceptsIPv4AndIPv6() throws {
         let testDir = try TestDirectory()
-        let (port, peerPort) = (try Ports.free(), try Ports.free())
+        let port = try Ports.free()
+        let peerPort = try Ports.free()
         let child = try Child(
             Program.server,
             [

@@ -70,7 +70,8 @@ struct DeploymentTests {
 
     @Test func digitsOfASocketNameAreNoPort() throws {
         let testDir = try TestDirectory()
-        let (client, peer) = ("unix://localhost:2379012345", "unix://localhost:2380012345")
+        let client = "unix://localhost:2379012345"
+        let peer = "unix://localhost:2380012345"
         let flags = [
             "--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer,
             "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=" + peer,
@@ -107,7 +108,8 @@ struct DeploymentTests {
     }
 
     @Test func certificateIsNamedInTheHistoryAndServesABackup() throws {
-        let (testDir, authority) = (try TestDirectory(), try TestAuthority())
+        let testDir = try TestDirectory()
+        let authority = try TestAuthority()
         let member = try EncryptedMember("a", in: testDir)
         try member.trust(authority)
         try member.certify(by: authority)

@@ -46,7 +46,9 @@ struct DescriptorTests {
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         for member in cluster.members { member.launcher = ["prlimit", "--nofile=190:190"] }
         try cluster.start()
-        let (a, b, c) = (try cluster["a"], try cluster["b"], try cluster["c"])
+        let a = try cluster["a"]
+        let b = try cluster["b"]
+        let c = try cluster["c"]
         #expect(try a.client().put("/before", "1").isSuccess)
         // Flood the peer ports too.
         var idleClients: [RawClient] = []

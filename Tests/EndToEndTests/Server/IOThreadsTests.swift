@@ -31,7 +31,8 @@ struct IOThreadsTests {
         let server = try start()
         let clients = try connectToEachLoop(of: server)
         for round in 0..<100 {
-            let (writer, reader) = (clients[round % 4], clients[(round + 1 + round / 4 % 3) % 4])
+            let writer = clients[round % 4]
+            let reader = clients[(round + 1 + round / 4 % 3) % 4]
             let revision = try #require(V3JSONClient.revision(try json(writer, "kv/put", #"{"key":"YQ=="}"#)))
             #expect(V3JSONClient.revision(try json(reader, "maintenance/status")) == revision)
             try writer.put("/dir/key", "\(round)")
@@ -56,7 +57,8 @@ struct IOThreadsTests {
 
     @Test func enablingAuthenticationClosesEveryLoopAndEndsItsWatches() throws {
         let server = try start()
-        let (clients, watchers) = (try connectToEachLoop(of: server), try connectToEachLoop(of: server))
+        let clients = try connectToEachLoop(of: server)
+        let watchers = try connectToEachLoop(of: server)
         for (number, watcher) in watchers.enumerated() {
             #expect(try watcher.watch("/key\(number)", "stream=true").status == 200)
         }
@@ -85,10 +87,12 @@ struct IOThreadsTests {
             try watcher.startStream("/v3/watch", json: #"{"create_request":{"key":"YQ=="}}"#)
             #expect(try watcher.nextChunk()?.contains("created") == true)
         }
-        let (writer, value) = (V3JSONClient(port: server.port), String(repeating: "v", count: 8000))
+        let writer = V3JSONClient(port: server.port)
+        let value = String(repeating: "v", count: 8000)
         let written = try (0..<100).map { _ in try #require(try writer.put("a", value)) }
         for watcher in watchers {
-            var (received, text): ([Int64], String) = ([], "")
+            var received: [Int64] = []
+            var text: String = ""
             while received.last != written.last {
                 text += try #require(try watcher.nextChunk())
                 guard text.hasSuffix("\n") else { continue }
@@ -172,7 +176,8 @@ struct IOThreadsTests {
 
     @Test func fullPortEvictsAnIdleHTTP2ConnectionOfAnotherLoopButNoUser() throws {
         let server = try start(["--max-connections", "2"])
-        let (user, root) = (try RawClient(port: Int(server.port), seconds: 60), #"{"name":"root","password":"pw"}"#)
+        let user = try RawClient(port: Int(server.port), seconds: 60)
+        let root = #"{"name":"root","password":"pw"}"#
         @discardableResult
         func post(_ path: String, _ json: String, fields: String = "") throws -> String {
             user.send("POST /v3/auth/\(path) HTTP/1.1\r\nHost: x\r\n\(fields)Content-Length: \(json.utf8.count)\r\n\r\n\(json)")

@@ -36,8 +36,10 @@ struct LoggingTests {
     func lifecycleLinesHaveEtcdsForm() throws {
         let cluster = try LocalCluster(["a", "b"], in: TestDirectory(), flags: ["--log-level=INFO"])
         try cluster.start()
-        let (a, b) = (cluster.members[0], cluster.members[1])
-        let (own, other) = (try a.id(), try b.id())
+        let a = cluster.members[0]
+        let b = cluster.members[1]
+        let own = try a.id()
+        let other = try b.id()
         for message in [
             "starting local member", "now serving peer/client/metrics", "published local member to cluster through raft",
         ] {
@@ -46,7 +48,8 @@ struct LoggingTests {
         let serving = try Self.awaitLine("serving client traffic insecurely; this is strongly discouraged!", in: a.log)
         #expect(serving["address"] as? String == "127.0.0.1:\(a.port)" && serving["caller"] is String)
 
-        let (client, url) = (V3JSONClient(port: a.port), "http://127.0.0.1:\(try Ports.free())")
+        let client = V3JSONClient(port: a.port)
+        let url = "http://127.0.0.1:\(try Ports.free())"
         var added: Line?
         #expect(
             try eventually(within: 60) {
@@ -73,7 +76,8 @@ struct LoggingTests {
         let cluster = try LocalCluster(["a"], in: TestDirectory(), flags: ["--log-level=info"])
         try cluster.start()
         let member = cluster.members[0]
-        let (client, url) = (V3JSONClient(port: member.port), "http://localhost:\(member.listenPeerPort)")
+        let client = V3JSONClient(port: member.port)
+        let url = "http://localhost:\(member.listenPeerPort)"
         try #require(
             try eventually(within: 60) {
                 try client.call("cluster/member/add", ["peerURLs": [url], "isLearner": true])?["member"] != nil
@@ -159,7 +163,8 @@ struct LoggingTests {
         let flags = ["--logger=zap", "--warning-apply-duration=1ns", "--warning-unary-request-duration=1ns"]
         let cluster = try LocalCluster(["a", "b"], in: TestDirectory(), flags: flags)
         try cluster.start()
-        let (a, b) = (cluster.members[0], cluster.members[1])
+        let a = cluster.members[0]
+        let b = cluster.members[1]
         #expect(try eventually { try V3JSONClient(port: a.port).put("/k", "v") != nil })
         _ = try Self.awaitLine("apply request took too long", in: b.log) {
             ($0["request"] as? String)?.hasSuffix("op:Put") == true
@@ -176,7 +181,8 @@ struct LoggingTests {
     func logIsRotated() throws {
         let testDir = try TestDirectory()
         try FileManager.default.createDirectory(atPath: testDir("logs"), withIntermediateDirectories: true)
-        let (path, old) = (testDir("logs/etcd.log"), String(repeating: "x", count: (1 << 20) - 1) + "\n")
+        let path = testDir("logs/etcd.log")
+        let old = String(repeating: "x", count: (1 << 20) - 1) + "\n"
         try Files.write(Array(old.utf8), to: path)
         for name in ["etcd-2001-01-01T00-00-00.000.log", "etcd-other.log"] { try Files.write([1], to: testDir("logs/" + name)) }
         let server = try Server(

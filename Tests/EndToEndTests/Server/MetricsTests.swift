@@ -84,9 +84,8 @@ struct MetricsTests {
         #expect(
             try eventually(within: 20) {
                 let values = try Self.values(cluster.members[0])
-                let (total, used) = (
-                    values["etcd_mvcc_db_total_size_in_bytes"] ?? 0, values["etcd_mvcc_db_total_size_in_use_in_bytes"] ?? 0
-                )
+                let total = values["etcd_mvcc_db_total_size_in_bytes"] ?? 0
+                let used = values["etcd_mvcc_db_total_size_in_use_in_bytes"] ?? 0
                 return used >= 5_000_000 && total >= used && values["etcd_server_quota_backend_bytes"] == 50_000_000
             })
     }
@@ -158,7 +157,8 @@ struct MetricsTests {
         }
         #expect(try counts().allSatisfy { $0 >= 1 })
         for _ in 1...3 {
-            let (before, leader) = (try counts(), try cluster.leader())
+            let before = try counts()
+            let leader = try cluster.leader()
             let target = try #require(UInt64(try cluster.followers(of: leader)[0].id(), radix: 16))
             #expect(
                 try eventually(within: 60) {
@@ -172,7 +172,9 @@ struct MetricsTests {
     func requestsEventsAndCompactionsAreCounted() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: ["--feature-gates=LeaseCheckpoint=true"])
-        let (client, watcher, key) = (V3JSONClient(port: server.port), server.client(), V3JSONClient.base64("/k"))
+        let client = V3JSONClient(port: server.port)
+        let watcher = server.client()
+        let key = V3JSONClient.base64("/k")
         try watcher.startStream("/v3/watch", json: #"{"create_request":{"key":"\#(key)"}}"#)
         #expect(try watcher.nextChunk()?.contains("created") == true)
         for _ in 1...3 { _ = try client.put("/k", "12345") }

@@ -56,7 +56,8 @@ struct MonitoringTests {
         .enabled(if: Program.isInstalled("etcd"), "needs etcd"))
     func metricsHaveEtcdsShape() throws {
         let testDir = try TestDirectory()
-        let (port, peer) = (try Ports.free(), "http://127.0.0.1:\(try Ports.free())")
+        let port = try Ports.free()
+        let peer = "http://127.0.0.1:\(try Ports.free())"
         let etcd = try Child(
             "etcd",
             [
@@ -67,7 +68,9 @@ struct MonitoringTests {
         try #require(eventually(within: 60) { (try? V3JSONClient(port: port).put("/k", "v")) != nil }, "\(etcd.text)")
         let server = try Server(testDir("data"), flags: ["--metrics=extensive"])
         for port in [port, server.port] { try Self.sendTraffic(to: port) }
-        let (theirs, ours, table) = (try MetricsPage(port: port), try MetricsPage(port: server.port), try Self.table())
+        let theirs = try MetricsPage(port: port)
+        let ours = try MetricsPage(port: server.port)
+        let table = try Self.table()
         etcd.kill()
         let prefixes = table.keys.filter { $0.hasSuffix("*") }.map { $0.dropLast() }
         let ourTypes = ours.types

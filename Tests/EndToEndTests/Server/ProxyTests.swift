@@ -42,7 +42,8 @@ struct ProxyTests {
         let testDir = try TestDirectory()
         let cluster = try cluster(["a", "b", "c"], in: testDir)
         let proxy = try proxy(cluster, in: testDir)
-        let (direct, proxied) = (cluster.members[0].client(), proxy.client())
+        let direct = cluster.members[0].client()
+        let proxied = proxy.client()
         #expect(try proxied.put("/dir/a", "1").status == 201)
         #expect(try proxied.put("/dir/a", "2").status == 200)
         #expect(try proxied.request("POST", "/v2/keys/dir", ["value": "x"]).status == 201)
@@ -56,7 +57,8 @@ struct ProxyTests {
             ("DELETE", "/v2/members/zz"),
             ("GET", "/v2/keys/dir/a?quorum=true"), ("GET", "/health"), ("GET", "/v2/machines"), ("HEAD", "/v2/machines"),
         ] {
-            let (one, other) = (try direct.request(verb, target), try proxied.request(verb, target))
+            let one = try direct.request(verb, target)
+            let other = try proxied.request(verb, target)
             #expect(comparable(one) == comparable(other), "\(verb) \(target)")
         }
         let long = String(repeating: "v", count: 3 << 20)
@@ -87,7 +89,8 @@ struct ProxyTests {
         let cluster = try cluster(["a"], in: testDir)
         let proxy = try proxy(cluster, in: testDir)
         let writer = cluster.members[0].client()
-        let (stream, once) = (proxy.client(), proxy.client())
+        let stream = proxy.client()
+        let once = proxy.client()
         // The response head arrives immediately.
         #expect(try stream.watch("/w", "stream=true&recursive=true").status == 200)
         #expect(try once.watch("/w/7", "").status == 200)
@@ -319,7 +322,8 @@ struct ProxyTests {
         #expect(try !proxy.curl("/v2/keys/k", as: nil).succeeded)
 
         // A proxy that serves plain HTTP, so its clients need no certificate.
-        let (port, output) = (try Ports.free(), testDir("clear.log"))
+        let port = try Ports.free()
+        let output = testDir("clear.log")
         let clear = try Child(
             Program.server,
             [

@@ -70,7 +70,8 @@ struct SettingsTests {
     }
 
     @Test func httpURLsTakeHTTPFromTheClientURLs() throws {
-        let (testDir, port) = (try TestDirectory(), try Ports.free())
+        let testDir = try TestDirectory()
+        let port = try Ports.free()
         let server = try Server(spawning: testDir("data"), flags: ["--listen-client-http-urls=http://127.0.0.1:\(port)"])
         try #require(eventually(within: Server.startSeconds) { server.log.contains("ready to serve client requests") })
         for path in ["/version", "/metrics", "/v2/keys"] {

@@ -10,7 +10,8 @@ import TLS
 /// A client of one member, with mutual TLS and a user of both APIs whose password is its name.
 final class SecureClient: Sendable {
     /// The keys that the user may use.
-    static let (prefix, prefixEnd) = (Data("/app/".utf8), Data("/app0".utf8))
+    static let prefix = Data("/app/".utf8)
+    static let prefixEnd = Data("/app0".utf8)
     static let user = "app"
 
     private let grpc: GRPCClient
@@ -35,13 +36,20 @@ final class SecureClient: Sendable {
     }
 
     func list() async throws -> Etcdserverpb_RangeResponse {
-        try await call("KV/Range", Etcdserverpb_RangeRequest.with { ($0.key, $0.rangeEnd) = (Self.prefix, Self.prefixEnd) })
+        try await call("KV/Range", Etcdserverpb_RangeRequest.with {
+            $0.key = Self.prefix
+            $0.rangeEnd = Self.prefixEnd
+         })
     }
 
     /// Watches all keys until `consume` returns false, and then drops the connection.
     func watch(from revision: Int64, _ consume: (Etcdserverpb_WatchResponse) throws -> Bool) async throws {
         let request = Etcdserverpb_WatchRequest.with {
-            $0.createRequest = .with { ($0.key, $0.rangeEnd, $0.startRevision) = (Self.prefix, Self.prefixEnd, revision) }
+            $0.createRequest = .with {
+                $0.key = Self.prefix
+                $0.rangeEnd = Self.prefixEnd
+                $0.startRevision = revision
+             }
         }
         try await grpc.call(
             url.with(target: "/etcdserverpb.Watch/Watch"), metadata: try await credentials(),
@@ -64,7 +72,10 @@ final class SecureClient: Sendable {
 
     private func credentials() async throws -> HTTPClientHeaders {
         if let known = token.withLock({ $0 }) { return ["token": known] }
-        let request = Etcdserverpb_AuthenticateRequest.with { ($0.name, $0.password) = (Self.user, Self.user) }
+        let request = Etcdserverpb_AuthenticateRequest.with {
+            $0.name = Self.user
+            $0.password = Self.user
+         }
         let response: Etcdserverpb_AuthenticateResponse = try await unary("Auth/Authenticate", request, [:])
         token.withLock { $0 = response.token }
         return ["token": response.token]

@@ -16,7 +16,9 @@ final class SecureCluster {
     var survivor: EncryptedMember { members[0] }
 
     init(in testDir: TestDirectory, retentionSeconds retention: Int) throws {
-        (self.testDir, archive, authority) = (testDir, testDir("archive"), try TestAuthority())
+        self.testDir = testDir
+        archive = testDir("archive")
+        authority = try TestAuthority()
         members = try ["a", "b", "c"].map(makeMember)
         for member in members { member.proxyPort = try network.proxy(of: member.name, forwardingTo: member.peerPort) }
         for member in members {
@@ -50,7 +52,8 @@ final class SecureCluster {
     /// Returns when the fault is over.
     func inject(_ fault: Fault, seconds: Double, using generator: inout SeededGenerator) throws {
         func hold() { usleep(UInt32((fault == .outage ? 45 : seconds) * 1e6)) }
-        let (any, mortal) = (generator.pick(members), Array(members.dropFirst()))
+        let any = generator.pick(members)
+        let mortal = Array(members.dropFirst())
         switch fault {
         case .kill, .killTwo, .outage, .restart:
             let victims = fault == .killTwo ? mortal : [generator.pick(mortal)]

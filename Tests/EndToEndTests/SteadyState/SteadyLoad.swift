@@ -37,7 +37,8 @@ final class SteadyLoad: Sendable {
     init(_ members: [EncryptedMember]) throws {
         for member in members {
             for kind in Kind.allCases {
-                let (worker, client) = (Worker(kind: kind, member: member.name), try SecureClient(member))
+                let worker = Worker(kind: kind, member: member.name)
+                let client = try SecureClient(member)
                 state.withLock { $0.lastSuccess[worker] = 0 }
                 let task = Task.detached { await self.run(worker, client) }
                 state.withLock { $0.tasks.append(task) }
@@ -75,7 +76,8 @@ final class SteadyLoad: Sendable {
     }
 
     private func run(_ worker: Worker, _ client: SecureClient) async {
-        var (step, due) = (0, ContinuousClock.now)
+        var step = 0
+        var due = ContinuousClock.now
         while !Task.isCancelled {
             step += 1
             do {
@@ -112,8 +114,14 @@ final class SteadyLoad: Sendable {
         let known = state.withLock { $0.versions[key] } ?? Version()
         let value = Data(String(repeating: UUID().uuidString, count: 1 + step % 61).utf8)
         var request = Etcdserverpb_TxnRequest()
-        request.compare = [.with { ($0.key, $0.version) = (key, known.number) }]
-        request.success = [.with { $0.requestPut = .with { ($0.key, $0.value) = (key, value) } }]
+        request.compare = [.with {
+            $0.key = key
+            $0.version = known.number
+         }]
+        request.success = [.with { $0.requestPut = .with {
+            $0.key = key
+            $0.value = value
+         } }]
         request.failure = [.with { $0.requestRange.key = key }]
         state.withLock { $0.versions[key] = Version(number: known.number, isInDoubt: true) }
         let response: Etcdserverpb_TxnResponse = try await client.call("KV/Txn", request)
@@ -149,7 +157,10 @@ final class SteadyLoad: Sendable {
         let lease: Etcdserverpb_LeaseGrantResponse = try await client.call(
             "Lease/LeaseGrant", Etcdserverpb_LeaseGrantRequest.with { $0.ttl = 5 })
         let _: Etcdserverpb_PutResponse = try await client.call(
-            "KV/Put", Etcdserverpb_PutRequest.with { ($0.key, $0.lease) = (key, lease.id) })
+            "KV/Put", Etcdserverpb_PutRequest.with {
+                $0.key = key
+                $0.lease = lease.id
+             })
         let _: Etcdserverpb_LeaseKeepAliveResponse = try await client.call(
             "Lease/LeaseKeepAlive", Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = lease.id })
         if step % 2 == 0 {

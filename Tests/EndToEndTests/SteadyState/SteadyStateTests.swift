@@ -52,7 +52,8 @@ struct SteadyStateTests {
         var series: [ResourceSeries] =
             [.memory, .descriptors, .threads, .disk("archive")] + cluster.members.map { .disk($0.name) }
         var faults: [SecureCluster.Fault] = []
-        let (start, calmSeconds) = (monotonicSeconds, min(max(Int(Self.seconds / 60), 8), 25))
+        let start = monotonicSeconds
+        let calmSeconds = min(max(Int(Self.seconds / 60), 8), 25)
         try requireService(cluster, load, after: "the start")
         while monotonicSeconds < start + Self.seconds {
             if faults.isEmpty { faults = SecureCluster.Fault.allCases.shuffled(using: &generator) }

@@ -69,7 +69,8 @@ struct BackupAccidentTests {
             ("UPDATE members SET name = 'other'; VACUUM", "users and roles are unverified"),
         ]
         for (number, accident) in accidents.enumerated() {
-            let (file, new) = (testDir("\(number).db"), testDir("new\(number)"))
+            let file = testDir("\(number).db")
+            let new = testDir("new\(number)")
             try Files.write(bytes, to: file)
             try #require(try Program.sqlite3(file, accident.sql).succeeded)
             let run = try Program.etcliteutl("salvage", file, "--into", new)
@@ -87,7 +88,9 @@ struct BackupAccidentTests {
         let server = try Server(testDir("data"))
         let value = String(repeating: "v", count: 300_000)
         for number in 0..<4 { try #require(try server.client().putWithoutEcho("/\(number)", value).isSuccess) }
-        let (source, backup, target) = (server.directory, testDir("backup.db"), disk.path + "/new")
+        let source = server.directory
+        let backup = testDir("backup.db")
+        let target = disk.path + "/new"
         func expectFailure(_ arguments: String...) throws {
             let run = try Run(Program.offlineTool, arguments)
             #expect(run.termination == .exit(2) && run.text.contains("choose another"), "\(arguments): \(run.text)")

@@ -265,7 +265,8 @@ struct BackupTests {
         // With so low a limit, the short reads of a base snapshot or a scrub would cause the warning too.
         let flags = ["--v2-max-events=1", "--history-retention=0", "--scrub-interval=0"]
         let server = try Server(testDir("data"), flags: flags, environment: Dictionary(uniqueKeysWithValues: limits))
-        let (client, value) = (server.client(), String(repeating: "v", count: 1_000_000))
+        let client = server.client()
+        let value = String(repeating: "v", count: 1_000_000)
         for number in 0..<20 { #expect(try client.putWithoutEcho("/large/\(number)", value).isSuccess) }
         let socket = try Socket(connectingTo: server.port, timeoutSeconds: 60)
         try socket.send(Array("GET /etclite/backup HTTP/1.1\r\nHost: x\r\n\r\n".utf8))

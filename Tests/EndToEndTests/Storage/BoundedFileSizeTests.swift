@@ -13,10 +13,12 @@ struct BoundedFileSizeTests {
         let start = ledger.highestIndex
         let load = Load(
             on: server.port, ledger, .init(writers: 12, keysPerWriter: 30, maxValueBytes: 1500, postEvery: 0, round: 1))
-        let (log, tree) = (directory + "/member/log.db", directory + "/member/tree.db")
+        let log = directory + "/member/log.db"
+        let tree = directory + "/member/tree.db"
         var largest = (log: 0, tree: 0)
         var reads = 0
-        let (target, end) = (ledger.acknowledged + Soak.count(2000, soak: 20_000), monotonicSeconds + 120)
+        let target = ledger.acknowledged + Soak.count(2000, soak: 20_000)
+        let end = monotonicSeconds + 120
         while ledger.acknowledged < target, monotonicSeconds < end {
             // Each shell holds a read transaction for a while.
             for (file, table) in [(log, "log"), (tree, "nodes")] {

@@ -51,7 +51,8 @@ struct DefaultQuotaTests {
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 32)
         defer { extendLifetime(disk) }
         let server = try Server(disk.path + "/data")
-        let (client, value) = (server.client(), String(repeating: "v", count: valueBytes))
+        let client = server.client()
+        let value = String(repeating: "v", count: valueBytes)
         var number = 0
         while try client.putWithoutEcho("/jobs/\(number)", value).isSuccess { number += 1 }
         try #require(number * valueBytes > 4 << 20)
@@ -62,7 +63,8 @@ struct DefaultQuotaTests {
     }
 
     @Test func memberReturnsBySnapshotAndGainsNoExemption() throws {
-        let (testDir, names) = (try TestDirectory(), ["a", "b", "c"])
+        let testDir = try TestDirectory()
+        let names = ["a", "b", "c"]
         let disks = try names.map { try SmallDisk.mount(testDir("disk-" + $0), megabytes: 64) }
         defer { extendLifetime(disks) }
         let cluster = try LocalCluster(
@@ -142,7 +144,8 @@ struct DefaultQuotaTests {
     @Test func baseSnapshotIsArchivedAndRestoredWithoutAThirdCopy() throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 64)
-        let (server, archive) = (try Server(disk.path + "/data"), testDir("archive"))
+        let server = try Server(disk.path + "/data")
+        let archive = testDir("archive")
         try fillToQuota(through: server.port)
         let keys = try Program.etcliteutl("ls", server.directory, "--v3").text
         try server.stop()

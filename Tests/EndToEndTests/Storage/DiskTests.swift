@@ -83,7 +83,8 @@ struct DiskTests {
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 400)
         let server = try Server(
             disk.path + "/data", flags: ["--v2-max-events", "1", "--history-retention", "0"] + SmallDisk.withoutQuota)
-        let (client, value) = (server.client(), String(repeating: "v", count: 1_000_000))
+        let client = server.client()
+        let value = String(repeating: "v", count: 1_000_000)
         let savedPages = { Files.names(server.directory + "/member/transfer") }
         for number in 0..<20 { try #require(try client.putWithoutEcho("/large/\(number)", value).isSuccess) }
         let backup = try Socket(connectingTo: server.port, timeoutSeconds: 60)

@@ -10,7 +10,8 @@ final class OpenReader {
     var pid: pid_t { child.pid }
 
     init(_ database: String, _ query: String, in testDir: TestDirectory) throws {
-        let (fifo, output) = (testDir("reader-\(UUID().uuidString)"), testDir("reader-\(UUID().uuidString).out"))
+        let fifo = testDir("reader-\(UUID().uuidString)")
+        let output = testDir("reader-\(UUID().uuidString).out")
         guard mkfifo(fifo, 0o600) == 0 else { throw Failure("mkfifo") }
         self.output = output
         // Open for reading and writing, so that `open` does not block waiting for the other end.

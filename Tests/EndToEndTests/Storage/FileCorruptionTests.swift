@@ -57,7 +57,9 @@ struct FileCorruptionTests {
         let (directory, _) = try sample.copy(to: testDir("data"))
         let original = try Files.read(directory + "/member/" + file)
         var generator = SeededGenerator(seed: UInt64(getpid()))
-        var (flips, rejected, found) = (0, 0, 0)
+        var flips = 0
+        var rejected = 0
+        var found = 0
         // The contents of `tree.db-wal` can be rebuilt from the log, so corruption there need not be reported.
         func areEnoughDetected() -> Bool { file == "tree.db-wal" || found >= max(flips, Self.minFlips) / 4 }
         let offsets = interestingOffsets(original, count: Self.maxFlips, &generator)

@@ -128,7 +128,8 @@ struct HealingTests {
     @Test(arguments: [false, true])
     func memberThatCannotHealStaysDownAndNamesSalvageOnlyAsTheLastResort(hasHistory: Bool) throws {
         let server = try makeMember(hasHistory ? ["--auto-heal=false"] : ["--history-retention", "0"])
-        let (check, salvage) = ("verify \(server.directory)", "salvage \(server.directory) --into \(server.directory).salvaged")
+        let check = "verify \(server.directory)"
+        let salvage = "salvage \(server.directory) --into \(server.directory).salvaged"
         try Corruption.flippedBit.apply(to: server.directory)
         for start in 1...2 {
             try server.respawn()

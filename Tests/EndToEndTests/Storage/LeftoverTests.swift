@@ -6,7 +6,8 @@ import Testing
 struct LeftoverTests {
     @Test func lostPagesRaiseAnAlertStopNoMemberAndGoWithACompaction() throws {
         let store = try RevertFixture(flags: ["--history-retention", "0", "--auto-heal=false"])
-        let (server, tree) = (store.server, store.server.directory + "/member/tree.db")
+        let server = store.server
+        let tree = store.server.directory + "/member/tree.db"
         try store.put(["/k": "v"])
         try server.stop()
         try ExternalEdit.run(

@@ -25,7 +25,8 @@ struct SalvageTests {
                 guard api == "v2", let slash = key.lastIndex(of: "/") else { return [key] }
                 return [String(key[..<slash]), String(key[slash...])]
             }
-            let (api, key) = (String(name.prefix(2)), String(name.dropFirst(3)))
+            let api = String(name.prefix(2))
+            let key = String(name.dropFirst(3))
             return lostKeys.contains { $0.api == api && $0.key == key }
                 || lostRanges.contains { range in
                     range.api == api && range.after.map { order($0, api).lexicographicallyPrecedes(order(key, api)) } != false
@@ -38,7 +39,8 @@ struct SalvageTests {
 
     /// Writes short, long and overflowing values to both APIs, then overwrites and deletes some. Returns the final values.
     private func populate(_ server: Server) throws -> [String: String] {
-        let (v2, v3) = (server.client(), V3JSONClient(port: server.port))
+        let v2 = server.client()
+        let v3 = V3JSONClient(port: server.port)
         var expected: [String: String] = [:]
         func key(_ number: Int) -> String { "/d\(number % 3)/\(1000 + number)" + String(repeating: "k", count: 80) }
         func value(_ number: Int, _ round: Int) -> String {
@@ -49,7 +51,8 @@ struct SalvageTests {
             for start in stride(from: 0, to: numbers.count, by: 50) {
                 let puts = numbers[start...].prefix(50).map { number in
                     expected["v3 " + key(number)] = value(number, round)
-                    let (key, value) = (V3JSONClient.base64(key(number)), V3JSONClient.base64(value(number, round)))
+                    let key = V3JSONClient.base64(key(number))
+                    let value = V3JSONClient.base64(value(number, round))
                     return ["request_put": ["key": key, "value": value, "lease": number % 10 == 0 ? "26" : "0"]]
                 }
                 try #require(try v3.call("kv/txn", ["success": puts]) != nil)

@@ -12,7 +12,8 @@ struct WALDirectoryTests {
 
     init() throws {
         testDir = try TestDirectory()
-        (data, wal) = (testDir("data"), testDir("wal"))
+        data = testDir("data")
+        wal = testDir("wal")
     }
 
     private func flags(_ walDirectory: String?) -> [String] { walDirectory.map { ["--wal-dir", $0] } ?? [] }

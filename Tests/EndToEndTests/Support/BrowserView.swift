@@ -12,7 +12,10 @@ struct BrowserView {
         let child = try Child(Program.offlineTool, ["ui", source] + flags, output: testDir("ui.log"))
         _ = eventually { child.text.contains("Ctrl-C") || child.termination != nil }
         let match = try #require(child.text.firstMatch(of: #/http://127\.0\.0\.1:(\d+)/([0-9a-f]{32})/\n/#), "\(child.text)")
-        (self.child, self.testDir, port, token) = (child, testDir, try #require(UInt16(match.1)), String(match.2))
+        self.child = child
+        self.testDir = testDir
+        port = try #require(UInt16(match.1))
+        token = String(match.2)
     }
 
     func request(_ path: String) throws -> HTTPClient.Response { try HTTPClient(port: port).request("GET", "/\(token)/\(path)") }
@@ -24,7 +27,8 @@ struct BrowserView {
 
     /// One field of each item of a list, from all of its pages.
     func list(_ path: String, _ field: String) throws -> [String] {
-        var (values, from) = ([String](), "")
+        var values = [String]()
+        var from = ""
         while true {
             let page = try query(path + from)
             values += try #require(page["items"] as? [[String: Any]]).compactMap { $0[field] as? String }

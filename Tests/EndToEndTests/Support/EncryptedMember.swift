@@ -20,7 +20,8 @@ final class EncryptedMember {
         self.program = program
         directory = testDir(name)
         certificates = testDir("certificates-" + name)
-        (port, peerPort) = (try Ports.free(), try Ports.free())
+        port = try Ports.free()
+        peerPort = try Ports.free()
         self.flags = flags
         try FileManager.default.createDirectory(atPath: certificates, withIntermediateDirectories: true)
         initialCluster = "\(name)=\(peerURL)"

@@ -184,7 +184,10 @@ private final class ProxiedConnection: Sendable {
         let id = Self.dialerID(first)
         // The byte is the purpose of the handshake.
         let isReverse = id != nil && first[26] >= 3
-        state.withLock { ($0.dialerID, $0.isReverse) = (id, isReverse) }
+        state.withLock {
+            $0.dialerID = id
+            $0.isReverse = isReverse
+         }
         if id != nil, fault() == .httpOnly {
             try? downstream.socket.send(Array("HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n".utf8))
             return

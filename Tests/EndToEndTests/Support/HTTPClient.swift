@@ -45,7 +45,10 @@ final class HTTPClient {
         var type: String
         var text: String
 
-        init(type: String, text: String) { (self.type, self.text) = (type, text) }
+        init(type: String, text: String) {
+            self.type = type
+            self.text = text
+         }
 
         init(_ form: [String: String]) {
             let fields = form.map { "\($0.key)=\(HTTPClient.escape($0.value))" }

@@ -32,7 +32,8 @@ final class PatroniNode {
     ) throws {
         self.name = name
         directory = testDir(name)
-        (port, api) = (try Ports.free(), try Ports.free())
+        port = try Ports.free()
+        api = try Ports.free()
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         for file in files { try Files.copy(file, to: "\(directory)/\(URL(fileURLWithPath: file).lastPathComponent)") }
         let settings = """

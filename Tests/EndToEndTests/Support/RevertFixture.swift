@@ -14,7 +14,8 @@ final class RevertFixture {
         server = try Server(
             testDir("data"), flags: flags,
             environment: isSlow ? ["ETCLITE_FAILPOINT": "log.append.before-commit:50ms"] : environment)
-        (v2, v3) = (server.client(), V3JSONClient(port: server.port))
+        v2 = server.client()
+        v3 = V3JSONClient(port: server.port)
     }
 
     private var connection: [String] { ["--endpoints", "http://127.0.0.1:\(server.port)", "--command-timeout", "60s"] }

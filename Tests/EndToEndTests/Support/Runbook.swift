@@ -44,9 +44,8 @@ final class Runbook {
         var environment = variables.merging(host?.runbookVariables ?? [:]) { $1 }
         let bin =
             URL(fileURLWithPath: Program.server).deletingLastPathComponent().path + (variables["PATH"].map { ":" + $0 } ?? "")
-        (environment["PATH"], environment["no_proxy"]) = (
-            "\(bin):\(ProcessInfo.processInfo.environment["PATH"] ?? "")", "127.0.0.1"
-        )
+        environment["PATH"] = "\(bin):\(ProcessInfo.processInfo.environment["PATH"] ?? "")"
+        environment["no_proxy"] = "127.0.0.1"
         var output = ""
         for command in section.commands where command.prefixMatch(of: /[A-Z_]+=/) == nil {
             switch (command, host) {

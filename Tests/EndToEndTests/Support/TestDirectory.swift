@@ -71,7 +71,8 @@ enum Files {
             let block = Array(bytes[start..<min(start + 4096, bytes.count)])
             // Most of a preallocated WAL is zeros, which a loop in an unoptimized build is slow to skip.
             guard memcmp(block, zeros, block.count) != 0 else { return false }
-            var (index, nonzero) = (0, 0)
+            var index = 0
+            var nonzero = 0
             while index < block.count, nonzero < 256 {
                 if block[index] != 0 { nonzero += 1 }
                 index += 1

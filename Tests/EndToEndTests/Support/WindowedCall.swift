@@ -24,7 +24,8 @@ final class WindowedCall {
     }
 
     private var data: [UInt8] = []
-    private var (hasHeaders, isEnded) = (false, false)
+    private var hasHeaders = false
+    private var isEnded = false
 
     func allow(bytes: UInt32) { send(type: 8, withUnsafeBytes(of: bytes.bigEndian) { Array($0) }) }
 
@@ -48,9 +49,13 @@ final class WindowedCall {
     /// Returns the type of the next frame.
     private func receive() throws -> UInt8 {
         let header = try socket.receive(9)
-        let (type, payload) = (header[3], try socket.receive(header[..<3].reduce(0) { $0 << 8 | Int($1) }))
+        let type = header[3]
+        let payload = try socket.receive(header[..<3].reduce(0) { $0 << 8 | Int($1) })
         if type == 0 { data += payload }
-        if type == 1 { (hasHeaders, isEnded) = (true, header[4] & 1 == 1) }
+        if type == 1 {
+            hasHeaders = true
+            isEnded = header[4] & 1 == 1
+         }
         if type == 3 { isEnded = true }
         return type
     }

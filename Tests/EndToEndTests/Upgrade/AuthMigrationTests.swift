@@ -40,7 +40,8 @@ struct AuthMigrationTests {
 
         /// Checks the state after `setUp`.
         func verify(sourceLocation: SourceLocation = #_sourceLocation) throws {
-            let (root, app) = ("root:r", "app:p\u{e4}ss")
+            let root = "root:r"
+            let app = "app:p\u{e4}ss"
             let cases: [(command: String, user: String?, expected: String)] = [
                 ("get /secret", nil, "user name is empty"), ("get /secret", app, "permission denied"),
                 ("get /secret", root, "/secret\ns\n"), ("get /app/c", app, "/app/c\n1\n"),

@@ -83,7 +83,8 @@ struct EtcdMigrationTests {
             let found = try JSONDecoder().decode(
                 RangeBody.self,
                 from: Data(client.request("POST", "/v3/kv/range", json: #"{"key":"AA==","range_end":"AA=="}"#).body))
-            (keys, revision) = (found.kvs, found.header.revision)
+            keys = found.kvs
+            revision = found.header.revision
         }
     }
 

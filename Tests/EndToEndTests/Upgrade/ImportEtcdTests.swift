@@ -70,7 +70,8 @@ struct ImportEtcdTests {
 
         /// Overwrites each occurrence of some bytes in etcd's database.
         func corrupt(_ old: some Sequence<UInt8>, with new: some Sequence<UInt8>) throws {
-            let (bytes, old) = (Data(try Files.read(database)), Data(old))
+            let bytes = Data(try Files.read(database))
+            let old = Data(old)
             var start = 0
             while let range = bytes.range(of: old, in: start..<bytes.count) {
                 try Files.overwrite(database, at: range.lowerBound, Array(new))
@@ -117,7 +118,8 @@ struct ImportEtcdTests {
     }
 
     @Test func dryRunPassesBesideABusyEtcd() throws {
-        let (testDir, temporary) = (try TestDirectory(), try TestDirectory())
+        let testDir = try TestDirectory()
+        let temporary = try TestDirectory()
         let node = try Self.etcd(["a"], in: testDir, flags: ["--backend-batch-limit", "1"])[0]
         let writer = try Child(
             "sh", ["-c", "while etcdctl --endpoints \"$0\" put busy $$; do :; done", node.member.clientURL],
@@ -161,7 +163,8 @@ struct ImportEtcdTests {
     func singleMemberIsImportedAndCanGoBack() throws {
         let testDir = try TestDirectory()
         let node = try Self.etcd(["a"], in: testDir)[0]
-        let (keys, membership) = (try node.keys(), try node.membership())
+        let keys = try node.keys()
+        let membership = try node.membership()
 
         let intruder = try ManualMember("a", in: testDir)
         let run = try Run(
@@ -242,7 +245,8 @@ struct ImportEtcdTests {
 
     @Test("Data that grows in the conversion is rejected while etcd's files are in place, if two copies do not fit")
     func grownDataNeedsMoreSpace() throws {
-        let (testDir, temporary) = (try TestDirectory(), try TestDirectory())
+        let testDir = try TestDirectory()
+        let temporary = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("a"), megabytes: 300)
         let node = try Self.etcd(["a"], in: testDir)[0]
         // Each key is stored twice.
@@ -253,7 +257,8 @@ struct ImportEtcdTests {
         try node.stop()
         let report = try Self.dryRun(node, temporary: temporary.path).text
         let space = try #require(report.firstMatch(of: /space: (\d+) MiB needed .*, (\d+) MiB free/), "\(report)")
-        let (needed, free) = (try #require(Int(space.1)), try #require(Int(space.2)))
+        let needed = try #require(Int(space.1))
+        let free = try #require(Int(space.2))
         try #require(needed > 2 * (Files.size(node.database) >> 20) + 33, "\(report)")
 
         try Files.write([UInt8](repeating: 1, count: (free - needed + 1) << 20), to: disk.path + "/filler")
@@ -320,7 +325,8 @@ struct ImportEtcdTests {
     func memberOfAnUndoneImportIsRejected() throws {
         let testDir = try TestDirectory()
         let nodes = try Self.etcd(["a", "b", "c"], in: testDir)
-        let (undone, stale) = (nodes[..<2], nodes[2])
+        let undone = nodes[..<2]
+        let stale = nodes[2]
         for node in nodes { try node.stop() }
         for node in nodes { try node.spawnImport() }
         for node in nodes { try node.member.awaitReady() }
@@ -364,7 +370,8 @@ struct ImportEtcdTests {
             }
         }
         try nodes[0].put(20..<22)
-        let (keys, membership) = (try nodes[0].keys(), try nodes[0].membership())
+        let keys = try nodes[0].keys()
+        let membership = try nodes[0].membership()
         for node in nodes.reversed() { try node.stop(SIGKILL) }
         for node in nodes { try node.spawnImport() }
         for node in nodes { try node.member.awaitReady() }

@@ -5,7 +5,8 @@ import Testing
 struct ImportNetworkTests {
     @Test("etcd's files stay behind HTTP proxies and behind a closed port, until one member can dial the other")
     func filesStayUntilTheHandshakePasses() throws {
-        let (testDir, network) = (try TestDirectory(), FaultNetwork())
+        let testDir = try TestDirectory()
+        let network = FaultNetwork()
         defer { withExtendedLifetime(network) {} }
         let members = try ["a", "b"].map { try ManualMember($0, in: testDir) }
         let urls = try members.map { "http://127.0.0.1:\(try network.proxy(of: $0.name, forwardingTo: $0.peerPort))" }

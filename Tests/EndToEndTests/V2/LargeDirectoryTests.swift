@@ -9,7 +9,8 @@ struct LargeDirectoryTests {
     ///
     /// - Parameter expiry: The time, in `monotonicSeconds`, at about which all keys expire.
     private func fill(_ member: LocalCluster.Member, keys: Int, expiry: Double? = nil) throws {
-        let (port, writers) = (member.port, 32)
+        let port = member.port
+        let writers = 32
         try FaultHarness.runInThreads(writers) { writer in
             let client = HTTPClient(port: port)
             for number in stride(from: writer, to: keys, by: writers) {

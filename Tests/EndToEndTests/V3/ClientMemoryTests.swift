@@ -11,7 +11,8 @@ struct ClientMemoryTests {
             testDir("data"), flags: ["--memory-budget", "\(mebibytes << 20)"],
             environment: ["ETCLITE_FAILPOINT": "tree.write.begin:600000ms"])
         defer { server.kill() }
-        let (client, value) = (V3JSONClient(port: server.port), String(repeating: "x", count: 500_000))
+        let client = V3JSONClient(port: server.port)
+        let value = String(repeating: "x", count: 500_000)
         let buffered = try (0..<16).prefix { try client.put("\($0)", value) != nil }.count
         #expect(mebibytes == 16 ? (2..<16).contains(buffered) : buffered == 16)
     }

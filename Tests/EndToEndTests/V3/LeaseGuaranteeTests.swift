@@ -36,7 +36,8 @@ struct LeaseGuaranteeTests {
     @Test func leaderWithStalledApplyRenewsNoRevokedLease() throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--election-timeout", "2500"])
-        let (leader, follower) = (try cluster["a"], try cluster["b"])
+        let leader = try cluster["a"]
+        let follower = try cluster["b"]
         leader.environment["ETCLITE_FAILPOINT"] = "tree.write.begin:600000ms"
         try cluster.start()
         try moveLeadership(to: leader, in: cluster)
@@ -93,7 +94,8 @@ struct LeaseGuaranteeTests {
         let renewed = monotonicSeconds
         #expect(keepAlive("1", on: member, within: 20) == 1000)
         try moveLeadership()
-        let (seconds, now) = (try remainingTTL(), monotonicSeconds)
+        let seconds = try remainingTTL()
+        let now = monotonicSeconds
         #expect(Double(seconds + 1) >= 1000 - (now - renewed), "the old checkpoint would end the lease early")
     }
 }

@@ -28,7 +28,8 @@ struct OverloadTests {
             try #require(eventually(within: 120) { clients.contains { $0.isReadable } })
             let index = try #require(clients.firstIndex { $0.isReadable })
             let response = try clients.remove(at: index).receiveResponse()
-            let (status, bytes) = (String(response.prefix(12)), response.utf8.count)
+            let status = String(response.prefix(12))
+            let bytes = response.utf8.count
             try #require(status == "HTTP/1.1 200" && bytes > 1_400_000)
         }
     }
@@ -49,7 +50,8 @@ struct OverloadTests {
     @Test func callersWithoutCredentialsAreEvictedAndUserIsNot() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), environment: Self.environment)
-        let (client, root) = (V3JSONClient(port: server.port), ["name": "root", "password": "pw"])
+        let client = V3JSONClient(port: server.port)
+        let root = ["name": "root", "password": "pw"]
         _ = try client.call("auth/user/add", root)
         _ = try client.call("auth/user/grant", ["user": "root", "role": "root"])
         _ = try client.call("auth/enable", [:])

@@ -64,9 +64,8 @@ struct QueuedRequestTests {
         try #require(try asRoot("auth/user/revoke", #"{"name":"u","role":"u"}"#).hasPrefix("HTTP/1.1 200"))
         let atRevocation = try asRoot("kv/range", range)
         let responses = try waiting.map { try $0.receiveResponse() }
-        let (served, denied) = (
-            keys(of: responses, containing: "HTTP/1.1 200"), keys(of: responses, containing: "permission denied")
-        )
+        let served = keys(of: responses, containing: "HTTP/1.1 200")
+        let denied = keys(of: responses, containing: "permission denied")
         #expect(!denied.isEmpty && served.count + denied.count == waiting.count)
         for stored in [atRevocation, try asRoot("kv/range", range)] where method == "Put" {
             #expect(Self.keys.filter { stored.contains(V3JSONClient.base64($0)) } == served)
@@ -81,9 +80,8 @@ struct QueuedRequestTests {
         let waiting = try queue("Put", Self.puts, on: server)
         try disk.arm()
         let responses = try waiting.map { try $0.receiveResponse() }
-        let (served, rejected) = (
-            keys(of: responses, containing: "HTTP/1.1 200"), keys(of: responses, containing: "space exceeded")
-        )
+        let served = keys(of: responses, containing: "HTTP/1.1 200")
+        let rejected = keys(of: responses, containing: "space exceeded")
         // Only the write that was being replicated has an unknown outcome.
         #expect(!rejected.isEmpty && served.count + rejected.count >= waiting.count - 1)
         disk.freeSpace()

@@ -38,7 +38,8 @@ struct SlowReaderTests {
         // Five lists do not fit.
         let server = try Server(testDir("data"), flags: ["--memory-budget", "\(16 << 20)"])
         try fill(server, with: "x")
-        var (calls, lastRead) = ([WindowedCall](), Date())
+        var calls = [WindowedCall]()
+        var lastRead = Date()
         for _ in 1...6 {
             let next = try list("Range", server)
             let isServed = try eventually(within: 60) {

@@ -86,7 +86,9 @@ struct V3ClusterTests {
         let clients = cluster.ports.map { V3JSONClient(port: $0) }
         // The leader and the slowest member are random, so rotate the roles.
         for round in 1...Soak.count(45, soak: 300) {
-            let (first, second, third) = (clients[round % 3], clients[(round + 1) % 3], clients[(round + 2) % 3])
+            let first = clients[round % 3]
+            let second = clients[(round + 1) % 3]
+            let third = clients[(round + 2) % 3]
             let query: [String: Any] = ["ID": "\(round)", "keys": true]
             #expect(try first.call("lease/grant", ["ID": "\(round)", "TTL": 100]) != nil)
             let granted = try #require(try second.call("lease/timetolive", query))

@@ -57,7 +57,8 @@ struct V3CorruptionTests {
             }
         }
         let leases = (1...2).map { query("lease/timetolive", ["ID": "\($0)", "keys": true]) }
-        let (first, end) = (V3JSONClient.base64("/k/"), V3JSONClient.base64("/k0"))
+        let first = V3JSONClient.base64("/k/")
+        let end = V3JSONClient.base64("/k0")
         let ranges = (0...Self.lastRevision).map { query("kv/range", ["key": first, "range_end": end, "revision": "\($0)"]) }
         return leases + ranges
     }

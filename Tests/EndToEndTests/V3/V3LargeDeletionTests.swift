@@ -30,7 +30,8 @@ struct V3LargeDeletionTests {
     func watcherReceivesWholeRevision(isFragmented: Bool) throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), environment: Self.environment)
-        let (client, watcher) = (V3JSONClient(port: server.port), server.client())
+        let client = V3JSONClient(port: server.port)
+        let watcher = server.client()
         _ = try #require(try client.call("lease/grant", ["ID": "7", "TTL": "3600"]))
         // Together more than fits into a fragment.
         let value = String(repeating: "v", count: 5000)
@@ -42,10 +43,12 @@ struct V3LargeDeletionTests {
 
         _ = try #require(isFragmented ? try client.call("lease/revoke", ["ID": "7"]) : try client.call("kv/deleterange", range))
         #expect(try client.put(keys[3], "new") == filled + 2)
-        var (events, responses): ([[String: Any]], Int) = ([], 0)
+        var events: [[String: Any]] = []
+        var responses: Int = 0
         while true {
             let response = try nextResponse(of: watcher)
-            (events, responses) = (events + (response["events"] as? [[String: Any]] ?? []), responses + 1)
+            events = events + (response["events"] as? [[String: Any]] ?? [])
+            responses = responses + 1
             if response["fragment"] as? Bool != true { break }
         }
         #expect((responses > 1) == isFragmented)
@@ -85,7 +88,8 @@ struct V3LargeDeletionTests {
     @Test func currentWatcherGetsOneResponseForEachRevision() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
-        let (watcher, port) = (try watchRange(on: server), server.port)
+        let watcher = try watchRange(on: server)
+        let port = server.port
         _ = try V3JSONClient(port: port).put("/k/", "")
         _ = try nextResponse(of: watcher)
         for _ in 0..<8 { Thread.detachNewThread { for _ in 0..<10 { _ = try? V3JSONClient(port: port).put("/k/", "") } } }
@@ -100,7 +104,8 @@ struct V3LargeDeletionTests {
     func manyLargeFragmentsArrive() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: ["--history-retention", "0"])
-        let (client, watcher) = (V3JSONClient(port: server.port), server.client(timeoutSeconds: 300))
+        let client = V3JSONClient(port: server.port)
+        let watcher = server.client(timeoutSeconds: 300)
         for key in keys.prefix(60) { _ = try #require(try client.put(key, String(repeating: "v", count: 1_000_000))) }
         let request: [String: Any] = ["prev_kv": true, "fragment": true].merging(range) { one, _ in one }
         let json = try JSONSerialization.data(withJSONObject: ["create_request": request])
@@ -218,7 +223,8 @@ struct V3LargeDeletionTests {
         for member in cluster.members { member.environment = ["ETCLITE_RETAINED_ENTRIES": "10"] }
         try cluster.start()
         let leader = try cluster.leader()
-        let (slow, client) = (cluster.followers(of: leader)[0], V3JSONClient(port: leader.port))
+        let slow = cluster.followers(of: leader)[0]
+        let client = V3JSONClient(port: leader.port)
         let filled = try fill(client)
         try slow.stop()
         slow.environment = [

@@ -33,7 +33,8 @@ struct V3MemberRoleTests {
         try cluster.start()
         for next in cluster.followers(of: try cluster.leader()) {
             let old = try cluster.leader()
-            let (from, to) = (try old.id(), try next.id())
+            let from = try old.id()
+            let to = try next.id()
             let run = try ctl(old, "move-leader", to)
             try #require(run.succeeded && run.text.contains("Leadership transferred from \(from) to \(to)"), "\(run.text)")
             #expect(eventually(within: 20) { next.isLeader && !old.isLeader })

@@ -86,7 +86,8 @@ struct V3PendingReadTests {
     @Test func transactionOfManyPagesHasOneRevisionAndEndsDespiteCompactions() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), environment: Self.slowRanges)
-        let (client, port) = (V3JSONClient(port: server.port), server.port)
+        let client = V3JSONClient(port: server.port)
+        let port = server.port
         let large = (1...6).map { "/j/\($0)" }
         for key in large { _ = try #require(try client.put(key, String(repeating: "x", count: 400_000))) }
         _ = try overwriteAndCompact(client)
@@ -119,7 +120,8 @@ struct V3PendingReadTests {
         }
         try cluster.start()
         let leader = try cluster.leader()
-        let (follower, client) = (cluster.followers(of: leader)[0], V3JSONClient(port: leader.port))
+        let follower = cluster.followers(of: leader)[0]
+        let client = V3JSONClient(port: leader.port)
         var revision = try overwriteAndCompact(client)
         try #require(eventually { (try? V3JSONClient(port: follower.port).range("/k/").revision) == revision })
 

@@ -70,7 +70,8 @@ struct V3ReadPoolTests {
     func prefetchingIsInvisibleAndEndsWhenIdle() throws {
         let testDir = try TestDirectory()
         let server = try startWithStoredKeys(testDir, environment: ["ETCLITE_PREFETCH_WINDOW": "1"])
-        let (client, v2) = (V3JSONClient(port: server.port), server.client())
+        let client = V3JSONClient(port: server.port)
+        let v2 = server.client()
         #expect(try eventually { try client.put("/a", "new") != nil })
         _ = try v2.put("/k", "v2")
         #expect(try v2.files("/", "").files["/k"]?.value == "v2")

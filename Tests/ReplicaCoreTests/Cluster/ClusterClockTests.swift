@@ -40,7 +40,8 @@ struct ClusterClockTests {
 
     @Test func timeOfDayFollowsTheMajorityAndTheTTLClockDoesNot() {
         let clock = ClusterClock(host, lastTime: 0, ttlClockOffset: 0)
-        let (own, other) = (host.systemTime, host.systemTime - 3600 * second)
+        let own = host.systemTime
+        let other = host.systemTime - 3600 * second
         clock.lead(in: 1)
         clock.correct(voters: voters)
         // Both readings took a minute to arrive.

@@ -59,10 +59,8 @@ struct ClusterMembershipTests {
     @Test("A member repeats its publish proposal only after it has timed out")
     func publishIsRepeatedOnlyAfterTimeout() {
         var membership = membership([])
-        let (first, second) = (
-            membership.selfRegistrationChanges(isSingleVoter: true, at: .zero),
-            membership.selfRegistrationChanges(isSingleVoter: false, at: MonotonicTime(1))
-        )
+        let first = membership.selfRegistrationChanges(isSingleVoter: true, at: .zero)
+        let second = membership.selfRegistrationChanges(isSingleVoter: false, at: MonotonicTime(1))
         #expect(first.count == 2 && second.isEmpty)
         let late = FakeHost.configuration().requestTimeoutNanoseconds + 1
         let due = (

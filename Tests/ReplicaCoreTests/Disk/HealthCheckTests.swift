@@ -14,7 +14,8 @@ struct HealthCheckTests {
         report change: (inout HealthReport) -> Void = { _ in }
     ) -> HealthCheck.Findings {
         var check = HealthCheck(FakeHost.configuration())
-        var (observed, report) = (observed, HealthReport())
+        var observed = observed
+        var report = HealthReport()
         if peers.contains(2) { observed.leader = MemberID(2) }
         for _ in 0..<ticks {
             change(&report)

@@ -20,7 +20,8 @@ struct LeaseLimitTests {
                     authStores: AuthStores(), revisions: (1, 0), leases: leases))
             return replica.writes.propose(command, client: []) { _ in } != .completed
         }
-        let (short, long) = (MVCCCommand.grant(lease: 9, seconds: 3660), MVCCCommand.grant(lease: 9, seconds: 1 << 30))
+        let short = MVCCCommand.grant(lease: 9, seconds: 3660)
+        let long = MVCCCommand.grant(lease: 9, seconds: 1 << 30)
         #expect(!isProposed(short, among: 6))
         #expect(isProposed(.revoke(leases: [1], isExpiry: false), among: 6))
         #expect(isProposed(short, among: 5))

@@ -118,7 +118,8 @@ struct LeaseSafetyTests {
             let number = forwarder.add(1, renews: false, keys: .all, deadline: MonotonicTime(1)) { _ in }
             _ = forwarder.handleResponse(number, LeaseTime(grantedSeconds: 10, remainingSeconds: 5))
         }
-        var (delivered, isWanted) = ([Int](), true)
+        var delivered = [Int]()
+        var isWanted = true
         while isWanted {
             let result = forwarder.keys(LeaseKeyQuery(lease: 1, .all), Array(repeating: [1], count: keyCount))
             delivered.append(result.deliveries.count)

@@ -140,7 +140,8 @@ struct V3ReadsTests {
 
     @Test func hashDependsNeitherOnPagesNorOnARestart() throws {
         for key: UInt8 in 1...5 { host.put(key) }
-        let (whole, paged) = (try hash(keysPerPage: 10), try hash(keysPerPage: 2, restartsAtStep: 2))
+        let whole = try hash(keysPerPage: 10)
+        let paged = try hash(keysPerPage: 2, restartsAtStep: 2)
         #expect(whole.hash == paged.hash && whole.revision == 6 && paged.revision == 6)
     }
 }

@@ -7,7 +7,8 @@ import Testing
 struct SnapshotAdmissionTests {
     @Test func snapshotThatDoesNotFitIsRejectedBeforeItsFirstByte() {
         let host = FakeHost()
-        let (replica, position) = (host.makeReplica(voters: 3), LogPosition(index: 1000, term: 1))
+        let replica = host.makeReplica(voters: 3)
+        let position = LogPosition(index: 1000, term: 1)
         host.maxSnapshotBytes = 5 << 20
         let rejection = replica.snapshots.admit(position, bytes: 6 << 20, from: MemberID(2))
         #expect(rejection == "the receiver has no space left on the device for 6 MiB; free some there")

@@ -35,7 +35,9 @@ struct V2WatchesTests {
     }
 
     @Test func streamsGetAllEventsAndOneShotWatchersGetOne() {
-        let (stream, once, later) = (watch(isStream: true), watch(), watch(since: 8))
+        let stream = watch(isStream: true)
+        let once = watch()
+        let later = watch(since: 8)
         apply(6, 7)
         #expect(stream.sink.calls == ["started", "push", "push", "flush"] && later.sink.calls == ["started"])
         apply(8, 9)
@@ -52,15 +54,15 @@ struct V2WatchesTests {
     }
 
     @Test func historyResultEndsEvenAStream() {
-        let (stream, late) = (
-            watch(isStream: true, since: 2, lookup: .event(event(2))), watch(since: 1, lookup: .cleared(oldest: 2))
-        )
+        let stream = watch(isStream: true, since: 2, lookup: .event(event(2)))
+        let late = watch(since: 1, lookup: .cleared(oldest: 2))
         apply(5)
         #expect(stream.sink.calls == ["started", "push", "flush"] && late.sink.calls == ["cleared"] && host.unwatched.count == 2)
     }
 
     @Test func snapshotResubmitsOneShotWatchersAndEndsStreams() {
-        let (once, stream) = (watch(), watch(isStream: true))
+        let once = watch()
+        let stream = watch(isStream: true)
         watches.resync(since: 9)
         apply(9)
         watches.handleLookup(once.token, "/w", .nothing, at: 9)

@@ -33,7 +33,10 @@ struct V3WatchesTests {
     }
 
     /// A large revision may have five events.
-    private let fixture = WatchFixture { ($0.watchProgressNanoseconds, $0.maxWatchRevisionBytes) = (100, 100) }
+    private let fixture = WatchFixture {
+        $0.watchProgressNanoseconds = 100
+        $0.maxWatchRevisionBytes = 100
+     }
     private let sink = RecordingSink()
     private let stream: WatchStreamToken
     private var watches: V3Watches { fixture.replica.v3Watches }
@@ -52,7 +55,8 @@ struct V3WatchesTests {
         _ id: Int64, since: Int64 = 0, key: String = "/k", wantsProgress: Bool = false, on other: WatchStreamToken? = nil
     ) {
         var watch = MVCCWatch(id: id, range: KeyRange(Array(key.utf8)))
-        (watch.since, watch.wantsProgress) = (since, wantsProgress)
+        watch.since = since
+        watch.wantsProgress = wantsProgress
         watches.add(watch, to: other ?? stream)
     }
 

@@ -22,14 +22,16 @@ struct ProxiedWatchTests {
         private var isResumeScheduled = false
 
         init(_ caughtUp: EventLoopPromise<[Int64: [Int64]]>, on loop: any EventLoop) {
-            (self.caughtUp, self.loop) = (caughtUp, loop)
+            self.caughtUp = caughtUp
+            self.loop = loop
         }
 
         var acceptsEvents: Bool {
             if remaining > 0 || isResumeScheduled { return remaining > 0 }
             isResumeScheduled = true
             loop.assumeIsolated().scheduleTask(in: .milliseconds(3)) { [self] in
-                (remaining, isResumeScheduled) = (2, false)
+                remaining = 2
+                isResumeScheduled = false
                 resume()
             }
             return false
@@ -56,9 +58,11 @@ struct ProxiedWatchTests {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let link = try await host.loop.submit { try host.service.link(to: loop) }.get()
         let caughtUp = loop.makePromise(of: [Int64: [Int64]].self)
-        let (watches, puts): (Int64, Int64) = (5, 100)
+        let watches: Int64 = 5
+        let puts: Int64 = 100
         loop.execute {
-            let (proxy, sink) = (ReplicaProxy(link), SlowSink(caughtUp, on: loop))
+            let proxy = ReplicaProxy(link)
+            let sink = SlowSink(caughtUp, on: loop)
             let stream = proxy.openWatches(sink)
             sink.resume = { proxy.resume(stream) }
             for id in 0..<watches { proxy.add(MVCCWatch(id: id, range: KeyRange([1])), to: stream) }
@@ -126,7 +130,10 @@ struct ProxiedWatchTests {
         private var isStalled = false
 
         /// - Parameter received: The number of events in each of the first two large revisions.
-        init(_ received: EventLoopPromise<[Int]>, on loop: any EventLoop) { (self.received, self.loop) = (received, loop) }
+        init(_ received: EventLoopPromise<[Int]>, on loop: any EventLoop) {
+            self.received = received
+            self.loop = loop
+         }
 
         var acceptsEvents: Bool {
             guard isStalled else { return true }
@@ -144,7 +151,8 @@ struct ProxiedWatchTests {
 
         func endHolding(watch: Int64, sendingAt revision: Int64?) {
             counts.append(held)
-            (held, isStalled) = (0, true)
+            held = 0
+            isStalled = true
             if counts.count == 2 { received.succeed(counts) }
         }
 
@@ -159,7 +167,9 @@ struct ProxiedWatchTests {
     @Test(.timeLimit(.minutes(3)))
     func nextLargeRevisionWaitsUntilTheSinkAcceptsEvents() async throws {
         let host = try await TestReplica(directory.file("data"))
-        let (prefixes, txns, putsPerTxn): ([UInt8], UInt8, UInt8) = ([1, 2], 125, 120)
+        let prefixes: [UInt8] = [1, 2]
+        let txns: UInt8 = 125
+        let putsPerTxn: UInt8 = 120
         for prefix in prefixes {
             for txn in 0..<txns {
                 let puts = (0..<putsPerTxn).map { MVCC.Operation.put(PutRequest(key: [prefix, txn, $0], value: [])) }
@@ -170,7 +180,8 @@ struct ProxiedWatchTests {
         let link = try await host.loop.submit { try host.service.link(to: loop) }.get()
         let received = loop.makePromise(of: [Int].self)
         loop.execute {
-            let (proxy, sink) = (ReplicaProxy(link), StallingSink(received, on: loop))
+            let proxy = ReplicaProxy(link)
+            let sink = StallingSink(received, on: loop)
             let stream = proxy.openWatches(sink)
             sink.resume = { proxy.resume(stream) }
             proxy.add(MVCCWatch(id: 0, range: KeyRange([1], .open)), to: stream)

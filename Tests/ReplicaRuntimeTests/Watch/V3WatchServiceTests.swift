@@ -47,7 +47,8 @@ struct V3WatchServiceTests {
         let key = Array("k".utf8)
         _ = await host.change(.operation(.put(PutRequest(key: key, value: [1]))))
         // The witness has its own stream, and shows that periodic progress notifications were sent.
-        let (sink, witness) = (PausableSink(), PausableSink())
+        let sink = PausableSink()
+        let witness = PausableSink()
         let stream = try await host.onLoop { host.service.openWatches(sink) }
         try await host.onLoop {
             var quiet = MVCCWatch(id: 1, range: KeyRange(Array("quiet".utf8)))
@@ -56,7 +57,8 @@ struct V3WatchServiceTests {
         }
         try await eventually { try await host.onLoop { sink.calls.last } == "progress 2" }
         try await host.onLoop {
-            (sink.calls, witness.calls) = ([], [])
+            sink.calls = []
+            witness.calls = []
             sink.acceptsEvents = false
             var unsynced = MVCCWatch(id: 2, range: KeyRange(key))
             unsynced.since = 2
@@ -81,7 +83,8 @@ struct V3WatchServiceTests {
         let put = MVCCCommand.operation(.put(PutRequest(key: key, value: [1])))
         _ = await host.change(put)
         // The witness does not ask for previous values, but shares the events that the apply thread produces.
-        let (sink, witness) = (PausableSink(), PausableSink())
+        let sink = PausableSink()
+        let witness = PausableSink()
         let stream = try await host.onLoop { host.service.openWatches(sink) }
         try await host.onLoop {
             var watch = MVCCWatch(id: 1, range: KeyRange(key))

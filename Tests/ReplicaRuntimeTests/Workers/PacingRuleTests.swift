@@ -36,7 +36,8 @@ struct PacingRuleTests {
 
     @Test mutating func writersShareTheRateUntilTheLogIsIdle() {
         pause(afterCommitsOf: 90_000_000)
-        let (first, second) = (rule.pauseAfterSlice(backlog: 0, at: now), rule.pauseAfterSlice(backlog: 0, at: now))
+        let first = rule.pauseAfterSlice(backlog: 0, at: now)
+        let second = rule.pauseAfterSlice(backlog: 0, at: now)
         #expect(second > first * 3 / 2)
         #expect(rule.pauseAfterSlice(backlog: 0, at: now + 100_000_000) == 0)
     }

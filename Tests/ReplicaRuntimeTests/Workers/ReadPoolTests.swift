@@ -114,7 +114,9 @@ final class ReadPoolTests {
 
     @Test func readThatWasLeftToAThreadWhichThenBlocksGetsAnother() async throws {
         try await runFastJobs()
-        let (pool, next, expected) = (pool, jobs(1), started.value + 2)
+        let pool = pool
+        let next = jobs(1)
+        let expected = started.value + 2
         let first = jobs(1) { [isReleased] in
             pool.submit(next)
             while !isReleased.value { usleep(1000) }
@@ -159,7 +161,8 @@ final class ReadPoolTests {
 
     @Test func onlyAFewShortSingleKeysAreReadWithoutTurns() {
         func get(_ range: KeyRange) -> Operation { .range(RangeRequest(range)) }
-        let (key, long) = (KeyRange([1]), [UInt8](repeating: 1, count: 2000))
+        let key = KeyRange([1])
+        let long = [UInt8](repeating: 1, count: 2000)
         let points = [get(key), .txn(Txn(compares: [Compare(key, .equal, .value([1]))], success: [get(key)]))]
         let scans = [
             get(KeyRange([1], .open)), get(KeyRange(long)), .txn(Txn(success: Array(repeating: get(key), count: 100))),

@@ -42,15 +42,19 @@ private final class SteppedMember {
         }
         _ = member.writer.takeProgress()
         var settings = HistorySettings(retention: retention)
-        let (archive, queue) = (shared ?? member.directory.path + "/archive", Queue())
-        (settings.archiveDirectory, settings.archiveCommand) = (command == nil ? archive : nil, command)
+        let archive = shared ?? member.directory.path + "/archive"
+        let queue = Queue()
+        settings.archiveDirectory = command == nil ? archive : nil
+        settings.archiveCommand = command
         let host = ArchiverHost(
             start: { queue.work.append($0) },
             runCommand: { (path, name, _) throws(StorageError) in
                 try FileOperations.makeDirectories(archive)
                 try FileOperations.copy(path, to: archive + "/" + name)
             }, report: { _ in })
-        (self.member, self.archive, self.queue) = (member, archive, queue)
+        self.member = member
+        self.archive = archive
+        self.queue = queue
         archiver = Archiver(
             member.directory, settings, writer: member.writer, logEnd: Index(member.model.last), lock: StateFileLock(), host: host
         )
@@ -111,11 +115,13 @@ private final class SteppedMember {
 @Suite("History: steps of the archiver")
 struct ArchiverStepTests {
     @Test func archiverPausesWhileAnotherDirectoryIsInThePlaceOfItsOwn() throws {
-        let (old, restored) = (try SteppedMember(), try SteppedMember(id: 0xcd))
+        let old = try SteppedMember()
+        let restored = try SteppedMember(id: 0xcd)
         try restored.member.flush(upTo: 5)
         try old.member.flush(upTo: 10)
         old.member.writer.endSegment()
-        let (path, other) = (old.member.directory.member, restored.member.directory.member)
+        let path = old.member.directory.member
+        let other = restored.member.directory.member
         try FileOperations.rename(path, to: path + ".old")
         try FileOperations.rename(other, to: path)
         let names = FileOperations.names(in: old.member.directory.history)
@@ -157,7 +163,8 @@ struct ArchiverStepTests {
 
     @Test func commandGetsNothingOfAForgetThatTheMemberMissed() throws {
         let stepped = try SteppedMember()
-        let (directory, identity) = (stepped.member.directory, Logs.identity)
+        let directory = stepped.member.directory
+        let identity = Logs.identity
         func restart(logEnd: UInt64, caughtUpAt index: UInt64, _ forgetting: Forgetting?) -> Shipper {
             let host = ArchiverHost(start: { _ in }, runCommand: { _, _, _ in }, report: { _ in })
             let shipper = Shipper(.command("ship"), HistorySettings(), directory: directory, identity: identity, host: host)

@@ -36,7 +36,8 @@ struct HistoryModel {
 
     /// The member is the only voter, so its whole log is committed. Both kinds of authentication are enabled halfway.
     init(seed: UInt64, count: Int) {
-        (source, random) = (CommandSource(seed: seed), SeededGenerator(seed: ~seed))
+        source = CommandSource(seed: seed)
+        random = SeededGenerator(seed: ~seed)
         _ = tree.skipIndex()
         append(Timeline.fork(.add(Member(id: Logs.identity.member, peerURLs: ["http://a:2380"])), index: 1, term: 1).payload)
         while entries.count < count {
@@ -102,7 +103,8 @@ struct HistoryModel {
         if command.operation != .expire, tree.table.count > 0, random.chance(30) {
             command.path = random.pick(tree.table.all).path
         }
-        let (time, client) = (nextTime(), nextClient())
+        let time = nextTime()
+        let client = nextClient()
         let payload = CommandCodec.encode(command, time: time, client: client.requester.client, request: last)
         guard !client.isDenied else { return append(payload, .denied) }
         var events: [Event] = []
@@ -113,7 +115,8 @@ struct HistoryModel {
         } else {
             return append(payload, .rejected)
         }
-        let (old, new) = (self[last].keys[.v2] ?? [:], v2Keys)
+        let old = self[last].keys[.v2] ?? [:]
+        let new = v2Keys
         var changes: [KeyChange] = []
         for key in Set(old.keys).union(new.keys) where old[key] != new[key] || events.contains(where: { $0.path.bytes == key }) {
             let path = TreePath(clean: key)
@@ -129,7 +132,8 @@ struct HistoryModel {
 
     private mutating func addV3() {
         let command = RandomCommands(valueBytes: 300).next(&random, current: store.current, compacted: store.compacted)
-        let (time, client) = (nextTime(), nextClient())
+        let time = nextTime()
+        let client = nextClient()
         let payload = MVCCCodec.encode(command, time: time, client: client.requester.client, request: last)
         guard !client.isDenied else { return append(payload, .denied) }
         let applied = store.apply(command)
@@ -137,7 +141,8 @@ struct HistoryModel {
         if case .revoke(_, let isExpiry) = command { removal = isExpiry ? .expire : .revoke }
         var keys = self[last].keys[.v3] ?? [:]
         let changes = applied.events.enumerated().map { ordinal, event in
-            let (key, after) = (event.state.key, event.isDeletion ? nil : KeyState(event.state))
+            let key = event.state.key
+            let after = event.isDeletion ? nil : KeyState(event.state)
             defer { keys[key] = after }
             return KeyChange(
                 space: .v3, key: key, index: last + 1, ordinal: ordinal, revision: event.state.modified, time: time,

@@ -36,7 +36,10 @@ final class RecordingMember {
         let temporary = try TemporaryDirectory()
         let directory = DataDirectory(path: temporary.file("data"))
         try FileOperations.makeDirectories(directory.history)
-        (self.model, self.faults, self.temporary, self.directory) = (model, faults, temporary, directory)
+        self.model = model
+        self.faults = faults
+        self.temporary = temporary
+        self.directory = directory
         self.identity = identity
         random = SeededGenerator(seed: seed)
         (fixture, writer) = try Self.open(directory, identity)

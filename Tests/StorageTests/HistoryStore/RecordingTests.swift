@@ -52,7 +52,8 @@ struct RecordingTests {
     @Test(arguments: seeds)
     func everyEntryAndChangeIsRecordedDespiteCrashes(seed: UInt64) throws {
         let member = try makeMember(seed, hasGaps: false)
-        let (model, history) = (member.model, try member.history())
+        let model = member.model
+        let history = try member.history()
         #expect(member.deferredRemovals > 0)
         #expect(history.windows == [RetainedWindow(start: model[0].position, end: model[model.last].position)])
         var entries: [RecordedEntry] = []
@@ -75,7 +76,9 @@ struct RecordingTests {
     @Test(arguments: seeds)
     func queriesMatchTheModelWithinEachWindowAndFailAcrossGaps(seed: UInt64) throws {
         let member = try makeMember(seed, hasGaps: true)
-        let (model, history, windows) = (member.model, try member.history(), RecordingMember.windows(of: member.recorded))
+        let model = member.model
+        let history = try member.history()
+        let windows = RecordingMember.windows(of: member.recorded)
         try #require(history.windows.map { $0.start.index...$0.end.index } == windows)
         var random = SeededGenerator(seed: seed)
         for selection in KeySelection.samples + KeySelection.samples {
@@ -103,7 +106,9 @@ struct RecordingTests {
     @Test(arguments: seeds.prefix(Soak.count(2, soak: 50)), [false, true])
     func revisionsAndTimesResolveToOneIndex(seed: UInt64, hasGaps: Bool) throws {
         let member = try makeMember(seed, hasGaps: hasGaps)
-        let (model, history, windows) = (member.model, try member.history(), RecordingMember.windows(of: member.recorded))
+        let model = member.model
+        let history = try member.history()
+        let windows = RecordingMember.windows(of: member.recorded)
         let retained = windows.flatMap { $0 }
         for space in KeySpace.allCases {
             for revision in 0...model[model.last].position.revision(of: space) + 1 {
@@ -191,7 +196,8 @@ struct TimelineNumberTests {
     }
 
     @Test func firstEntryWithATimeDefinesTheTimeline() throws {
-        let (one, other) = (HistoryModel(seed: 1, count: 30).entries, HistoryModel(seed: 2, count: 30).entries)
+        let one = HistoryModel(seed: 1, count: 30).entries
+        let other = HistoryModel(seed: 2, count: 30).entries
         let path = temporary.file("one")
         #expect(try timeline(of: path, after: [one[0]]) == Timeline.unassigned)
         let number = try timeline(of: path, after: Array(one[1..<10]))
@@ -220,7 +226,8 @@ struct TimelineNumberTests {
         }
         let entries = adds + Logs.entries(3...5)
         try LogStore.create(temporary.file("log"), identity: Logs.identity, hardState: HardState(term: 1), entries: entries)
-        let (log, fixture) = (try LogStore(temporary.file("log")), try StateFixture(temporary.file("tree")))
+        let log = try LogStore(temporary.file("log"))
+        let fixture = try StateFixture(temporary.file("tree"))
         fixture.stateMachine.isRecording = true
         fixture.store.history = HistoryWriter(directory: temporary.file("history"), identity: Logs.identity)
         for entry in entries { _ = try fixture.stateMachine.apply(entry) }

@@ -133,7 +133,8 @@ struct RetentionPolicyTests {
     @Test func historyGivesWayToOtherProgramsAfterADelayAndToItsMemberAtOnce() {
         var space = RecentSpace()
         func kept(free: Int, own: Int = 0, at seconds: Int64) -> Int {
-            let (free, history) = (free * megabyte, 100 * megabyte)
+            let free = free * megabyte
+            let history = 100 * megabyte
             let taken = space.record(
                 freeBytes: free, historyBytes: history, otherOwnBytes: own * megabyte,
                 at: MonotonicTime(seconds * HistorySettings.second))

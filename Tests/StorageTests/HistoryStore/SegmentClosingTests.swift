@@ -39,7 +39,8 @@ struct SegmentClosingTests {
 
     @Test func segmentThatIsIndexedWhileItIsOpenedIsNotCorrupt() throws {
         let temporary = try TemporaryDirectory()
-        let (fixture, directory) = (try StateFixture(temporary.file("tree")), temporary.file("history"))
+        let fixture = try StateFixture(temporary.file("tree"))
+        let directory = temporary.file("history")
         fixture.stateMachine.isRecording = true
         fixture.store.history = HistoryWriter(directory: directory, identity: Logs.identity)
         let payload = MVCCCodec.encode(.operation(.put(PutRequest(key: [1], value: [2]))), time: 1, client: [], request: 1)

@@ -14,7 +14,8 @@ struct SegmentPageSizeTests {
 
     @Test func secondLargeFlushInARowStartsANewSegment() throws {
         let temporary = try TemporaryDirectory()
-        let (fixture, directory) = (try StateFixture(temporary.file("tree")), temporary.file("history"))
+        let fixture = try StateFixture(temporary.file("tree"))
+        let directory = temporary.file("history")
         fixture.stateMachine.isRecording = true
         fixture.store.history = HistoryWriter(directory: directory, identity: Logs.identity)
         for (index, isLarge) in zip(UInt64(1)..., [false, true, false, true, true, true]) {
@@ -28,7 +29,8 @@ struct SegmentPageSizeTests {
 
     @Test func largeFlushGetsLargePagesWithChecksumsUntilTheLoadFalls() throws {
         let temporary = try TemporaryDirectory()
-        let (fixture, directory) = (try StateFixture(temporary.file("tree")), temporary.file("history"))
+        let fixture = try StateFixture(temporary.file("tree"))
+        let directory = temporary.file("history")
         fixture.stateMachine.isRecording = true
         fixture.store.history = HistoryWriter(directory: directory, identity: Logs.identity)
         for index in 1...10 as ClosedRange<UInt64> {
@@ -47,7 +49,8 @@ struct SegmentPageSizeTests {
 
     @Test func flushOfLongKeysIsIndexedBeforeTheyAreTooManyToSort() throws {
         let temporary = try TemporaryDirectory()
-        let (fixture, directory) = (try StateFixture(temporary.file("tree")), temporary.file("history"))
+        let fixture = try StateFixture(temporary.file("tree"))
+        let directory = temporary.file("history")
         fixture.stateMachine.isRecording = true
         fixture.store.history = HistoryWriter(directory: directory, identity: Logs.identity)
         for index in 1...70 as ClosedRange<UInt64> {
@@ -63,10 +66,10 @@ struct SegmentPageSizeTests {
 
     @Test func largeDeletionStartsASegmentWithLargePages() throws {
         let temporary = try TemporaryDirectory()
-        let (fixture, directory) = (try StateFixture(temporary.file("tree")), temporary.file("history"))
-        (fixture.stateMachine.isRecording, fixture.stateMachine.largeDeletionLimit) = (
-            true, LargeDeletionLimit(RangeLimit(keys: 100))
-        )
+        let fixture = try StateFixture(temporary.file("tree"))
+        let directory = temporary.file("history")
+        fixture.stateMachine.isRecording = true
+        fixture.stateMachine.largeDeletionLimit = LargeDeletionLimit(RangeLimit(keys: 100))
         fixture.store.history = HistoryWriter(directory: directory, identity: Logs.identity)
         for index in 1...11 as ClosedRange<UInt64> {
             let puts = Txn(success: (0..<1000).map { .put(PutRequest(key: Array("\(index)/\($0)".utf8), value: [])) })

@@ -40,13 +40,15 @@ struct StoreViewTests {
             let history = FileOperations.names(in: member.directory.history).map { member.directory.history + "/" + $0 }
             return try (history + [member.directory.log, member.directory.stateDatabase]).map(Files.read)
         }
-        let (model, before) = (member.model, try files())
+        let model = member.model
+        let before = try files()
         let view = try StoreView(member.directory.path)
         #expect(view.notices == [])
         #expect(try view.current() == model[model.last].position)
         try expectStates(of: view, model, at: 0...model.last)
         for space in KeySpace.allCases {
-            let (found, expected) = (view.changes, model.changes(of: .all(space), after: 0, upTo: model.last))
+            let found = view.changes
+            let expected = model.changes(of: .all(space), after: 0, upTo: model.last)
             #expect(try found.changes(of: .all(space), after: 0, upTo: model.last).canonical == expected)
             let middle = model.last / 2
             let activity = try view.activity(of: .all(space), between: [0, middle, middle, model.last])
@@ -73,7 +75,8 @@ struct StoreViewTests {
     @Test(arguments: ["missing", "garbage", "bad page"], [false, true])
     func historyTakesThePlaceOfACorruptStateDatabase(corruption: String, hasBase: Bool) throws {
         let member = try RecordingMember(HistoryModel(seed: 4, count: 160), seed: 4, .init(hasCrashes: false))
-        let (model, path) = (member.model, member.directory.stateDatabase)
+        let model = member.model
+        let path = member.directory.stateDatabase
         try member.run(upTo: 60)
         if hasBase {
             try member.makeBase()
@@ -115,7 +118,8 @@ struct StoreViewTests {
     @Test(arguments: ["none", "foreign", "truncated"])
     func keysAreServedWithoutAUsableHistory(history: String) throws {
         let member = try makeMember(6)
-        let (model, directory) = (member.model, member.directory.history)
+        let model = member.model
+        let directory = member.directory.history
         for name in FileOperations.names(in: directory) {
             let bytes = try Files.read(directory + "/" + name)
             try FileOperations.remove(directory + "/" + name)
@@ -184,7 +188,8 @@ struct StoreViewTests {
         let member = try RecordingMember(HistoryModel(seed: seed, count: 120), seed: seed, .init(hasCrashes: false))
         let model = member.model
         try member.run(upTo: model.last)
-        let (view, revisions) = (try StoreView(member.makeBase()), try BackupRevisions(backup: member.makeBase()))
+        let view = try StoreView(member.makeBase())
+        let revisions = try BackupRevisions(backup: member.makeBase())
         for space in KeySpace.allCases {
             #expect(try view.keys(.all(space), at: view.lastIndex) == model.keys(.all(space), at: model.last))
             #expect(throws: HistoryError.self) { try view.keys(.all(space), at: model.last - 1) }

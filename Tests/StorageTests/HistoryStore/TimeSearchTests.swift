@@ -47,7 +47,8 @@ struct TimeSearchTests {
     }
 
     @Test func timesBetweenAStepAndItsReversalAreCorrected() {
-        let (times, steps): ([Int64], [Int: Int64]) = ([100, 9110, 9120, 130, 140, 150], [2: 9000, 4: -9000])
+        let times: [Int64] = [100, 9110, 9120, 130, 140, 150]
+        let steps: [Int: Int64] = [2: 9000, 4: -9000]
         #expect([105, 115, 145, 200].map { resolve($0, in: times, steps: steps) } == ["1", "2", "5", "6"])
         #expect(resolve(9115, in: times, steps: steps).hasPrefix("ambiguous"))
     }

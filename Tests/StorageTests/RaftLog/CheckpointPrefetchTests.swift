@@ -47,7 +47,8 @@ struct CheckpointPrefetchTests {
         try store.close()
         let file = open(path, O_RDONLY)
         posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED)
-        var (before, byte) = (bytesRead, UInt8(0))
+        var before = bytesRead
+        var byte = UInt8(0)
         try #require(pread(file, &byte, 1, off_t(Files.size(path) - 1)) == 1 && close(file) == 0)
         guard bytesRead > before else { try Test.cancel("needs a file system that counts disk reads") }
 

@@ -170,7 +170,8 @@ struct BufferedNodeTableTests {
         func apply(_ operation: Command.Operation, _ path: TreePath, recursive: Bool = false) throws -> AppliedOutcome {
             index += 1
             var command = Command(operation, path)
-            (command.isRecursive, command.isDirectory) = (recursive, operation == .delete)
+            command.isRecursive = recursive
+            command.isDirectory = operation == .delete
             return try fixture.stateMachine.apply(
                 LogEntry(index: Index(index), term: 1, payload: CommandCodec.encode(command, time: 1, client: [], request: index))
             )

@@ -57,7 +57,8 @@ struct DetachedReadTests {
             return now
         }
         var pending: [SteppedRead] = []
-        var (findings, finished) = ([BucketCounts](), 0)
+        var findings = [BucketCounts]()
+        var finished = 0
         for _ in 0..<700 {
             let request = commands.range(&random, current: store.model.current, compacted: store.model.compacted)
             switch random.below(16) {
@@ -172,7 +173,8 @@ struct DetachedReadTests {
         try put(1, 1)
         try store.fixture.flush()
         let operation = Operation.range(RangeRequest(KeyRange([1])))
-        let (read, overtaken) = (SteppedRead(operation, store), SteppedRead(operation, store))
+        let read = SteppedRead(operation, store)
+        let overtaken = SteppedRead(operation, store)
         try put(1, 2)
         try store.apply(.compact(revision: store.model.current))
         try store.fixture.flush()
@@ -183,7 +185,8 @@ struct DetachedReadTests {
     }
 
     @Test func transactionFromBeforeFlushIsNotShared() throws {
-        let (file, operation) = (try open(), Operation.range(RangeRequest(KeyRange([1]))))
+        let file = try open()
+        let operation = Operation.range(RangeRequest(KeyRange([1])))
         for value in 1...2 as ClosedRange<UInt8> {
             try put(1, value)
             try store.fixture.flush()
@@ -194,7 +197,8 @@ struct DetachedReadTests {
     @Test func readSeesNoChangeAfterItsRevisionWhetherOrNotThatIsPublished() throws {
         try put(1, 1)
         let operation = Operation.range(RangeRequest(KeyRange([1], .open)))
-        let (early, late) = (SteppedRead(operation, store), SteppedRead(operation, store))
+        let early = SteppedRead(operation, store)
+        let late = SteppedRead(operation, store)
         try put(1, 2)
         try put(2, 2)
         // A range on the apply thread shares the new changes too.
@@ -231,7 +235,8 @@ struct DetachedReadTests {
         var request = RangeRequest(KeyRange([1], .open))
         request.limit = 10
         _ = try store.read(request)
-        (request.range.start, request.revision) = ([10, 0], store.model.current)
+        request.revision = store.model.current
+        request.range.start = [10, 0]
         try put(200, 1)
         let read = SteppedRead(.range(request), store)
         #expect(store.stateMachine.mvccTable.snapshot().pageCounts.count(of: request.range, at: request.revision) == 90)

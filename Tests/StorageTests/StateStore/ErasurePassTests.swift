@@ -46,7 +46,8 @@ struct ErasurePassTests {
     }
 
     @Test func pagesThatMoveBehindThePassAreCleanedToo() throws {
-        let (content, pass) = (try dump(path), try ErasurePass(fixture.store))
+        let content = try dump(path)
+        let pass = try ErasurePass(fixture.store)
         #expect(try pass.step(maxNewPages: 500) == .advanced)
         while try fixture.store.vacuumStep(isIdle: true) {}
         try #require(try fixture.store.truncateWAL() && hasSecret() && FileOperations.size(path) ?? .max < 500 * 4096)
@@ -59,7 +60,8 @@ struct ErasurePassTests {
     }
 
     @Test func passWaitsForAReaderOfTheOldPages() throws {
-        let (reader, pass) = (try StateReader(path: path, as: .reader), try ErasurePass(fixture.store))
+        let reader = try StateReader(path: path, as: .reader)
+        let pass = try ErasurePass(fixture.store)
         try reader.beginRead()
         let state = try reader.state()
         #expect(try pass.step() == .blocked)

@@ -24,7 +24,8 @@ struct KeyExistenceFilterTests {
     func keyIsKnownMissingOnlyAfterAllKeysAreLoaded() throws {
         let stored = (0..<1000).map(key).sorted { $0.lexicographicallyPrecedes($1) }
         var keys = KeyExistenceFilter()
-        var (reads, lookups) = (0, 0)
+        var reads = 0
+        var lookups = 0
         while keys.mayContain(Array("/none".utf8)) {
             #expect(lookups < 1000)
             lookups += 1

@@ -22,7 +22,8 @@ private final class Twins {
 
     init() throws {
         directory = try TemporaryDirectory()
-        (large, ordinary) = (try StateFixture(directory.file("large.db")), try StateFixture(directory.file("ordinary.db")))
+        large = try StateFixture(directory.file("large.db"))
+        ordinary = try StateFixture(directory.file("ordinary.db"))
         record()
     }
 
@@ -61,7 +62,8 @@ private final class Twins {
     /// - Returns: The number of keys that were examined.
     @discardableResult
     func compareKeys(ofLease lease: Int64, outside ranges: [KeyRange]) throws -> Int {
-        var (visited, examined) = ([KeyBytes](), 0)
+        var visited = [KeyBytes]()
+        var examined = 0
         func range(around key: [UInt8]) -> KeyRange? { ranges.first { $0.contains(key) } }
         try large.stateMachine.mvccTable.visitKeys(ofLease: lease) { key in
             examined += 1
@@ -78,7 +80,9 @@ private final class Twins {
     func compareHistory(_ random: inout SeededGenerator, _ ranges: [KeyRange], meanwhile: (Int) throws -> Void) throws {
         let first = max(2, model.compacted, model.current - Int64(random.below(20)))
         let wantsPrevious = random.chance(50)
-        var (events, from, cursor): ([MVCCEvent], Int64, RevisionCursor?) = ([], first, nil)
+        var events: [MVCCEvent] = []
+        var from: Int64 = first
+        var cursor: RevisionCursor? = nil
         for _ in 0..<10_000 where from <= model.current {
             let found = try large.stateMachine.catchUp(
                 from: from, cursor: cursor, in: ranges, wantsPrevious: wantsPrevious, maxChanges: 1 + random.below(10),
@@ -86,7 +90,9 @@ private final class Twins {
             let revisions = cursor.map { $0.revision..<$0.revision + 1 } ?? from..<found.next
             #expect(
                 found.events.allSatisfy { revisions.contains($0.state.modified) } && (cursor == nil || found.events.count <= 4))
-            (events, from, cursor) = (events + found.events, found.next, found.rest)
+            events = events + found.events
+            from = found.next
+            cursor = found.rest
             try meanwhile(random.below(60))
         }
         let all = model.table.changes(from: first, upTo: model.current, in: KeyRange([], .open), wantsPrevious: wantsPrevious)
@@ -134,7 +140,8 @@ struct LargeDeletionTests {
     func largeDeletionsAgreeWithOrdinaryOnes(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         let commands = RandomCommands(keys: seed % 4 < 2 ? 8 : 30, valueBytes: 300)
-        let (twins, sweeps) = (try Twins(), seed % 2 == 1)
+        let twins = try Twins()
+        let sweeps = seed % 2 == 1
         func flush(_ step: Int) throws {
             switch step {
             case 0, 1: twins.both { $0.freeze() }
@@ -145,7 +152,8 @@ struct LargeDeletionTests {
             }
         }
         for _ in 0..<700 {
-            let (current, compacted) = (twins.model.current, twins.model.compacted)
+            let current = twins.model.current
+            let compacted = twins.model.compacted
             let lease = Int64(1 + random.below(4))
             var command: MVCCCommand?
             switch random.below(40) {

@@ -71,7 +71,9 @@ final class MVCCFixture {
         let last = Int64.random(in: (first - 1)...max(first - 1, model.current), using: &random)
         let range = commands.keyRange(&random)
         let wantsPrevious = random.chance(50)
-        var (events, from, attempts): ([MVCCEvent], Int64, Int) = ([], first, 0)
+        var events: [MVCCEvent] = []
+        var from: Int64 = first
+        var attempts: Int = 0
         let maxChanges = 1 + random.below(20)
         while from <= last {
             let found = try stateMachine.changes(
@@ -105,7 +107,9 @@ final class SteppedRead {
     private var assembler = ResultAssembler()
 
     init(_ operation: Operation, _ store: MVCCFixture) {
-        (cursor, expected, self.store) = (ReadCursor(operation), store.model.read(operation), store)
+        cursor = ReadCursor(operation)
+        expected = store.model.read(operation)
+        self.store = store
         begin()
     }
 
@@ -195,7 +199,8 @@ struct MVCCStorageTests {
                 let start = key(random.below(14_000))
                 try store.apply(.operation(.delete(DeleteRequest(KeyRange(start, .before(start.dropLast(2) + [0x7f]))))))
             default:
-                let (one, other) = (key(random.below(14_000)), key(random.below(14_000)))
+                let one = key(random.below(14_000))
+                let other = key(random.below(14_000))
                 let whole = Array("d\(random.below(6))/".utf8)
                 // Occasionally count at a recent revision.
                 let revision = random.chance(30) ? max(2, store.model.current - Int64(random.below(5))) : 0
@@ -206,7 +211,8 @@ struct MVCCStorageTests {
                         .before(one.lexicographicallyPrecedes(other) ? other : one)), KeyRange([], .open), KeyRange(one),
                 ] {
                     var request = RangeRequest(range)
-                    (request.isCountOnly, request.revision) = (true, revision)
+                    request.isCountOnly = true
+                    request.revision = revision
                     #expect(try store.read(request) == store.model.read(.range(request)), "\(range)")
                 }
             }
@@ -226,7 +232,8 @@ struct MVCCStorageTests {
         let pointers = try connection.prepare("SELECT previous, jump FROM revisions WHERE change = ?")
         var maxSteps = 0
         for wanted in stride(from: Int64(1), through: 10_000, by: 37) {
-            var (change, steps): (Int64, Int) = (10_000, 0)
+            var change: Int64 = 10_000
+            var steps: Int = 0
             while change > wanted {
                 try pointers.bind(1, change)
                 _ = try pointers.step()

@@ -15,7 +15,8 @@ struct PageCountTests {
     /// The request for the page after `last`, as a client sends it.
     private func page(after last: [UInt8]? = nil, limit: Int, revision: Int64 = 0) -> RangeRequest {
         var request = RangeRequest(KeyRange(last.map { $0 + [0] } ?? [1], .before([2])))
-        (request.limit, request.revision) = (Int64(limit), revision)
+        request.limit = Int64(limit)
+        request.revision = revision
         return request
     }
 

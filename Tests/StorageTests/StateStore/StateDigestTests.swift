@@ -73,7 +73,9 @@ struct StateDigestTests {
         var generator = SeededGenerator(seed: 1)
         let put = Operation.put(PutRequest(key: [1], value: [2]))
         var range = RangeRequest(KeyRange([0], .open))
-        (range.limit, range.revision, range.order) = (1, 1, .descending)
+        range.limit = 1
+        range.revision = 1
+        range.order = .descending
         let all = Operation.delete(DeleteRequest(KeyRange([], .open)))
         let commands: [MVCCCommand] = [
             .operation(.txn(Txn(success: [put, put, all, put, .range(range)]))), .operation(.range(range)), .operation(all),
@@ -108,9 +110,11 @@ struct StateDigestTests {
 
     @Test(arguments: ["revision", "index"])
     func snapshotThatWouldStopItsReceiverIsRejected(fault: String) throws {
-        let (log, file) = (directory.file("log.db"), directory.file("snapshot"))
+        let log = directory.file("log.db")
+        let file = directory.file("snapshot")
         try Logs.createSmall(log)
-        let (store, fixture) = (try LogStore(log), try StateFixture(directory.file("tree.db")))
+        let store = try LogStore(log)
+        let fixture = try StateFixture(directory.file("tree.db"))
         try store.write(nil, [Logs.entry(1)])
         _ = try fixture.stateMachine.apply(Logs.entry(1))
         try fixture.flush()

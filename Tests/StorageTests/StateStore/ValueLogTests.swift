@@ -32,7 +32,8 @@ struct ValueLogTests {
 
     private func delete(_ path: TreePath) throws {
         var command = Command(.delete, path)
-        (command.isDirectory, command.isRecursive) = (true, true)
+        command.isDirectory = true
+        command.isRecursive = true
         try apply(command)
     }
 
@@ -153,7 +154,8 @@ struct ValueLogTests {
         try advanceHistory()
         #expect(try count() == 1 && value("/a") == long("1") && problem() == nil)
         var refresh = Command(.set, "/a")
-        (refresh.isRefresh, refresh.expiration) = (true, .max)
+        refresh.isRefresh = true
+        refresh.expiration = .max
         try apply(refresh)
         try fixture.flush()
         #expect(try value("/a") == long("1") && problem() == nil)

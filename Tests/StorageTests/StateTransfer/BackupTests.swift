@@ -39,7 +39,8 @@ struct BackupTests {
     }
 
     @Test func fileThatHasReplacedTheStateDatabaseIsNotCopied() throws {
-        let (lock, path) = (StateFileLock(), directory.file("member.db"))
+        let lock = StateFileLock()
+        let path = directory.file("member.db")
         for name in [path, directory.file("restored.db")] { try Connection(fixture.path, as: .copier).copy(to: name) }
         try lock.track(path)
         func copy() throws { _ = try PreparedCopy(.backup, of: path, identity: Logs.identity, at: file, lock: lock).open() }

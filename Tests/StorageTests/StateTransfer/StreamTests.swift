@@ -66,7 +66,8 @@ final class StreamTests {
     }
 
     @Test func streamHasTheFrozenStateDespiteLaterWritesAndCheckpoints() throws {
-        let (before, source) = (try dump(fixture.path), try stream())
+        let before = try dump(fixture.path)
+        let source = try stream()
         try write(50...300)
         #expect(try fixture.store.checkpointIfDue(force: true) && fixture.store.truncateWAL())
         #expect(fixture.store.durable.index.value == lastIndex && savedFiles.count == 1)
@@ -96,7 +97,8 @@ final class StreamTests {
     }
 
     @Test func streamThatIsOpenedAfterACheckpointHasTheFrozenState() throws {
-        let (before, frozen) = (try dump(fixture.path), try freeze())
+        let before = try dump(fixture.path)
+        let frozen = try freeze()
         try write(1...300)
         #expect(try fixture.store.checkpointIfDue(force: true))
         try stream(frozen).write(to: file)
@@ -104,7 +106,9 @@ final class StreamTests {
     }
 
     @Test func streamSurvivesTheTruncationOfTheFile() throws {
-        let (before, source, size) = (try dump(fixture.path), try stream(), Files.size(fixture.path))
+        let before = try dump(fixture.path)
+        let source = try stream()
+        let size = Files.size(fixture.path)
         for number in 1...100 { try apply(Command(.delete, TreePath("/key/\(number)"))) }
         try fixture.flush()
         try fixture.store.connection.execute("PRAGMA incremental_vacuum")

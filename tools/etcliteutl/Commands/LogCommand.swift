@@ -106,7 +106,8 @@ struct LogCommand: ParsableCommand {
     /// Nil if the entry did what its request says.
     private func outcome(of line: LogListing.Line) -> String? {
         guard line.isKnownCommitted else { return "(not known to be committed)" }
-        let (first, count) = (line.changes.first, line.changes.count)
+        let first = line.changes.first
+        let count = line.changes.count
         var changes = first.prefix(Self.maxChangesShown).map { change in
             let value = change.after.map { $0.isDirectory ? "(directory)" : format(value: $0.value) }
             return [change.action.name, KeyFormat.format(change.key), value ?? ""].filter { !$0.isEmpty }.joined(separator: " ")

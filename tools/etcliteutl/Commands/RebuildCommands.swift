@@ -38,7 +38,8 @@ struct ReplayCommand: ParsableCommand {
 
     func run() throws {
         var replay = Replay(to: until.to)
-        (replay.space, replay.indexBump) = (until.space, bumpRevision)
+        replay.space = until.space
+        replay.indexBump = bumpRevision
         let report = try Remedy.suggesting(for: directory) {
             try replay.run(directory, into: into, progress: common.progressReporter())
         }
@@ -52,7 +53,8 @@ struct ReplayCommand: ParsableCommand {
             ]
             return Output.print(json: json.adding(report.replay.json))
         }
-        let (ids, bump) = (replay.to == nil ? "" : " (new)", bumpRevision == 0 ? "" : ", plus \(bumpRevision)")
+        let ids = replay.to == nil ? "" : " (new)"
+        let bump = bumpRevision == 0 ? "" : ", plus \(bumpRevision)"
         let state = report.state
         Output.print(table: [
             ("replayed", report.directory), ("member", "\(report.identity.member)\(ids)"),

@@ -96,7 +96,8 @@ struct RecordCommand: ParsableCommand {
             throw ValidationError("--history-retention: expected at least 1s, such as 7d")
         }
         settings.history = HistorySettings(retention: retention)
-        (settings.history.maxBytes, settings.history.archiveDirectory) = (historyMaxBytes, archiveDir)
+        settings.history.maxBytes = historyMaxBytes
+        settings.history.archiveDirectory = archiveDir
         return settings
     }
 
@@ -106,7 +107,8 @@ struct RecordCommand: ParsableCommand {
         }
         let listener = try loop.submit {
             var limits = HTTPServerLimits()
-            (limits.maxConnections, limits.isMetricsPort) = (64, true)
+            limits.maxConnections = 64
+            limits.isMetricsPort = true
             return NIOLoopBound(Listener(responder: status, limits: limits, loop: loop), eventLoop: loop)
         }.wait()
         for url in urls {

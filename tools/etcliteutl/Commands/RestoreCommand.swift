@@ -107,7 +107,8 @@ struct RestoreCommand: ParsableCommand {
         var member = Restore(
             name: initialCluster == nil ? name : name ?? "default", peerURLs: members.peerURLs,
             otherMembers: members.otherMembers, token: token, indexBump: bump ?? 0)
-        (member.skipsDigest, member.marksCompacted) = (skipHashCheck, markCompacted)
+        member.skipsDigest = skipHashCheck
+        member.marksCompacted = markCompacted
         member.isMembershipExplicit = singleMember || initialCluster != nil
         return member
     }

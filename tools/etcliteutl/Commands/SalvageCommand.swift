@@ -50,8 +50,10 @@ struct SalvageCommand: ParsableCommand {
 
     func run() throws {
         var salvage = Salvage()
-        (salvage.name, salvage.peerURLs) = (name, try peerURLs())
-        (salvage.indexBump, salvage.mayDropAuth) = (bump, withoutAuth)
+        salvage.peerURLs = try peerURLs()
+        salvage.name = name
+        salvage.indexBump = bump
+        salvage.mayDropAuth = withoutAuth
         let report = try salvage.run(source, into: into, progress: common.progressReporter())
         for notice in report.notices { Output.note(SafeText.escaped(notice.utf8)) }
         if common.json { Output.print(json: json(report)) } else { printText(report) }
@@ -59,10 +61,13 @@ struct SalvageCommand: ParsableCommand {
     }
 
     private func printText(_ report: Salvage.Report) {
-        let (salvaged, backup, losses) = (report.salvaged, report.restored.backup, report.salvaged.losses)
+        let salvaged = report.salvaged
+        let backup = report.restored.backup
+        let losses = report.salvaged.losses
         for key in losses.keys { Output.print("\(key.reason.rawValue): \(key.space.name) \(KeyFormat.format(key.key))") }
         for range in losses.ranges {
-            let (after, before) = (range.after.map(KeyFormat.format), range.before.map(KeyFormat.format))
+            let after = range.after.map(KeyFormat.format)
+            let before = range.before.map(KeyFormat.format)
             Output.print("missing range: \(range.space.name) after \(after ?? "(the start)") and before \(before ?? "(the end)")")
         }
         for problem in losses.problems { Output.print("lost: " + SafeText.escaped(problem.utf8)) }
@@ -88,7 +93,8 @@ struct SalvageCommand: ParsableCommand {
         let loss = losses.keys.contains { $0.reason == .unreadable } ? "DATA WAS LOST" : "DATA MAY BE LOST"
         rows.append(("result", losses.isEmpty ? "nothing was lost: the keys match the state hash" : loss + ", as listed above"))
         Output.print(table: rows)
-        let (from, new) = (SafeText.shellQuoted(source), SafeText.shellQuoted(into))
+        let from = SafeText.shellQuoted(source)
+        let new = SafeText.shellQuoted(into)
         if report.canReplay {
             Output.print(
                 "\nReplay can rebuild this member without a loss, and keeps its identity and old revisions. Prefer it:\n"
@@ -111,7 +117,9 @@ struct SalvageCommand: ParsableCommand {
     }
 
     private func json(_ report: Salvage.Report) -> JSONValue {
-        let (salvaged, restored, losses) = (report.salvaged, report.restored, report.salvaged.losses)
+        let salvaged = report.salvaged
+        let restored = report.restored
+        let losses = report.salvaged.losses
         let keys: [JSONValue] = losses.keys.map {
             ["api": $0.space.name, "reason": $0.reason.rawValue, "key": JSONBytes($0.key)]
         }

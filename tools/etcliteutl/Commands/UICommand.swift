@@ -36,7 +36,8 @@ struct UICommand: ParsableCommand {
         let listener = try loop.submit {
             let responder = try UIResponder(source: shown, token: token)
             var limits = HTTPServerLimits()
-            (limits.maxConnections, limits.maxBodyBytes) = (256, 0)
+            limits.maxConnections = 256
+            limits.maxBodyBytes = 0
             return NIOLoopBound(Listener(responder: responder, limits: limits, loop: loop), eventLoop: loop)
         }.wait()
         ProgressPrinter.stop()

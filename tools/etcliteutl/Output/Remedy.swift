@@ -27,7 +27,8 @@ struct Remedy {
 
     init(_ corruption: Check.Corruption, of path: String) {
         let path = DataDirectory(path: path).path
-        let (directory, new) = (SafeText.shellQuoted(path), SafeText.shellQuoted(path + ".new"))
+        let directory = SafeText.shellQuoted(path)
+        let new = SafeText.shellQuoted(path + ".new")
         let heal = "a member with healthy peers heals when it runs; otherwise stop it and"
         switch corruption {
         case .diverged:

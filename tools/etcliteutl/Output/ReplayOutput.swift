@@ -72,7 +72,8 @@ struct RestorePreview {
     private var discardedEntries: UInt64 { plan.newest.index - plan.target.index }
 
     var table: [(String, String)] {
-        let (target, newest) = (plan.target, plan.newest)
+        let target = plan.target
+        let newest = plan.newest
         func bumped(_ old: some BinaryInteger, _ new: UInt64) -> String {
             plan.bump == 0 ? "\(old) (not bumped)" : "\(old), bumped to \(new)"
         }

@@ -30,7 +30,9 @@ struct SurvivorReport {
 
     var json: JSONValue {
         let directories = choice.survivors.map { survivor -> JSONValue in
-            let (identity, last, member) = (survivor.identity, survivor.last, survivor.member)
+            let identity = survivor.identity
+            let last = survivor.last
+            let member = survivor.member
             return [
                 "directory": survivor.path, "memberID": identity.map { "\($0.member)" },
                 "clusterID": identity.map { "\($0.cluster)" }, "name": member?.name, "lastTerm": last?.term.value,
@@ -101,7 +103,8 @@ struct SurvivorReport {
         let endpoint = best.member?.clientURLs.first.map { " --endpoints " + SafeText.shellQuoted($0) } ?? ""
         let others = best.status?.members.filter { !$0.isRemoved && $0.id != best.identity?.member } ?? []
         let additions = others.map { member in
-            let (name, urls) = (member.name.isEmpty ? "NAME" : member.name, member.peerURLs.joined(separator: ","))
+            let name = member.name.isEmpty ? "NAME" : member.name
+            let urls = member.peerURLs.joined(separator: ",")
             return
                 "ETCDCTL_API=3 etclitectl\(endpoint) member add \(SafeText.shellQuoted(name)) --peer-urls \(SafeText.shellQuoted(urls))"
         }

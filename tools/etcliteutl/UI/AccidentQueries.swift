@@ -48,7 +48,8 @@ struct AccidentQueries {
     }
 
     private var warnings: [String] {
-        let (view, now) = (scope.view, Int64(Date().timeIntervalSince1970 * 1e9))
+        let view = scope.view
+        let now = Int64(Date().timeIntervalSince1970 * 1e9)
         var warnings = zip(search.searched, search.searched.dropFirst()).map {
             "Deletions in the gap from \($0.end.text) to \($1.start.text) are not listed."
         }
@@ -88,13 +89,17 @@ struct AccidentSearch {
     /// The parts of the history that `log` has.
     private(set) var searched: [RetainedWindow] = []
 
-    init(prefix: String) { (self.prefix, log) = (prefix, DeletionLog(prefix: prefix)) }
+    init(prefix: String) {
+        self.prefix = prefix
+        log = DeletionLog(prefix: prefix)
+     }
 
     /// Runs one step. Returns the progress in percent, or nil once `bursts` is complete.
     mutating func advance(in view: StoreView) throws(HistoryError) -> Int? {
         let windows = view.changes.windows.filter { $0.start.index <= view.lastIndex }
         if !canContinue(in: view) { self = AccidentSearch(prefix: prefix) }
-        let (deadline, first) = (ContinuousClock.now + Self.stepDuration, windows.first?.start.index ?? 0)
+        let deadline = ContinuousClock.now + Self.stepDuration
+        let first = windows.first?.start.index ?? 0
         // A read that fails has added only some of its changes, so the next step starts again.
         var parts = searched
         searched = []

@@ -28,7 +28,8 @@ struct ChangeQueries {
         // One more than a page shows whether there is another.
         let count = Self.limit.items + 1 + (scope.layout == nil ? 0 : Self.maxFolded)
         let found = try newestChanges(upTo: end, offset: Int(clamping: numbers.last ?? .max), limit: count)
-        var (rows, used) = ([JSONValue](), 0)
+        var rows = [JSONValue]()
+        var used = 0
         for (change, _) in found.prefix(count - 1) where rows.count < Self.limit.items {
             let difference = KeyDifference(before: change.before, last: change)
             if !scope.folds(difference) {
@@ -46,7 +47,10 @@ struct ChangeQueries {
     ///
     /// Changes can only be read forwards, so this reads ever longer ranges of indexes.
     func newestChanges(upTo end: UInt64, offset: Int = .max, limit: Int) throws(HistoryError) -> [Numbered] {
-        var (found, bytes, upper, span) = ([Numbered](), 0, end, UInt64(limit))
+        var found = [Numbered]()
+        var bytes = 0
+        var upper = end
+        var span = UInt64(limit)
         while upper > scope.window.lowerBound, found.count < limit, bytes < Self.limit.bytes {
             let lower = upper - min(span, upper - scope.window.lowerBound)
             var kept: ArraySlice<Numbered> = []
@@ -63,7 +67,8 @@ struct ChangeQueries {
                 return true
             }
             found += kept.reversed()
-            (upper, span) = (lower, min(span * 4, Self.maxSpan))
+            upper = lower
+            span = min(span * 4, Self.maxSpan)
         }
         return found
     }
@@ -85,7 +90,10 @@ struct ChangeQueries {
     )
         throws(HistoryError) -> JSONValue
     {
-        var (rows, bytes, folded, next) = ([JSONValue](), 0, 0, start ?? [] as [UInt8]?)
+        var rows = [JSONValue]()
+        var bytes = 0
+        var folded = 0
+        var next = start ?? [] as [UInt8]?
         for _ in 0..<Self.maxPages {
             guard let key = next else { break }
             let page = try scope.changes.differences(
@@ -104,9 +112,8 @@ struct ChangeQueries {
     }
 
     private func row(_ difference: KeyDifference, _ label: String) -> JSONValue {
-        let (change, transition) = (
-            difference.last, Transition(from: difference.before, to: difference.after, options: scope.options)
-        )
+        let change = difference.last
+        let transition = Transition(from: difference.before, to: difference.after, options: scope.options)
         let object: ObjectMetadata? = (difference.after ?? difference.before).flatMap { ObjectMetadata($0.value) }
         let summary: String = (scope.layout == nil ? nil : object?.summary) ?? transition.summary
         let isDirectory = (change.after ?? change.before)?.isDirectory == true

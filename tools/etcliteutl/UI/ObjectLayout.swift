@@ -28,7 +28,8 @@ struct ObjectLayout {
     /// Returns a test for the namespace's own key and those of its contents.
     func membership(inNamespace name: String) -> ([UInt8]) -> Bool {
         if name.isEmpty { return { object($0)?.namespace == "" } }
-        let (own, component) = (bytes(Self.key(ofNamespace: name)), Array("/\(name)/".utf8))
+        let own = bytes(Self.key(ofNamespace: name))
+        let component = Array("/\(name)/".utf8)
         return { key in
             // Comparing bytes first spares most keys the parsing.
             key == own || Self.directory(of: key).suffix(component.count) == component[...] && object(key)?.namespace == name

@@ -16,7 +16,8 @@ struct TimelineQueries {
 
     /// The changes of the selection in equal intervals of time over the window, and the times that label the axis.
     func timeline() throws(HistoryError) -> JSONValue {
-        let (start, end) = (scope.window.lowerBound, scope.window.upperBound)
+        let start = scope.window.lowerBound
+        let end = scope.window.upperBound
         var axis = TimeAxis(scope.view.changes)
         let bounds = try axis.divide(scope.window, into: Self.bars)
         let buckets: [JSONValue] = try scope.view.activity(of: scope.keys, between: bounds.map(\.index)).map {
@@ -79,7 +80,8 @@ struct TimeAxis {
 
     /// The `count` + 1 bounds of the intervals, from the window's first index to its last. None if the window has no entries.
     mutating func divide(_ window: ClosedRange<UInt64>, into count: Int) throws(HistoryError) -> [Point] {
-        let (start, end) = (window.lowerBound, window.upperBound)
+        let start = window.lowerBound
+        let end = window.upperBound
         guard start < end else { return [] }
         let firstTimed = try lastIndex(from: start, before: end) { $0 == 0 } + 1
         var samples: [Point] = []
@@ -92,7 +94,8 @@ struct TimeAxis {
             0 < first.time && first.time < last.time && !steps.contains { first.index < $0 && $0 <= last.index }
         }
         let total = stretches.reduce(Int128(0)) { $0 + Int128($1.1.time - $1.0.time) }
-        var (bounds, elapsed): ([Point], Int128) = ([(start, samples[0].time)], 0)
+        var bounds: [Point] = [(start, samples[0].time)]
+        var elapsed: Int128 = 0
         for (first, last) in stretches {
             elapsed += Int128(last.time - first.time)
             while case let excess = elapsed - total * Int128(bounds.count) / Int128(count), excess > 0 {
@@ -108,7 +111,8 @@ struct TimeAxis {
     private mutating func lastIndex(from start: UInt64, before end: UInt64, isEarly: (Int64) -> Bool) throws(HistoryError)
         -> UInt64
     {
-        var (low, high) = (start, end)
+        var low = start
+        var high = end
         while high - low > 1 {
             let middle = low + (high - low) / 2
             if isEarly(try time(at: middle)) { low = middle } else { high = middle }

@@ -64,7 +64,8 @@ struct TreeListing {
         throws(HistoryError)
     {
         self.start = start ?? []
-        var (keys, scanned) = (keys.resuming(at: start ?? []), 0)
+        var keys = keys.resuming(at: start ?? [])
+        var scanned = 0
         try scope.view.scan(keys, at: scope.index, withValues: false) { key, state in
             let (name, step) = classify(key)
             scanned += 1
@@ -86,7 +87,8 @@ struct TreeListing {
         bytes += key.count
         while rows.count > Self.limit.items || rows.count > 1 && bytes > Self.limit.bytes {
             let last = rows.removeLast()
-            (next, bytes) = (last.name, bytes - last.key.count)
+            bytes = bytes - last.key.count
+            next = last.name
         }
     }
 

@@ -43,7 +43,8 @@ final class UIResponder: HTTPResponder {
 
     /// - Throws: If the source cannot be read.
     init(source: UISource, token: String) throws(StorageError) {
-        (self.source, root) = (source, Array("/\(token)/".utf8))
+        self.source = source
+        root = Array("/\(token)/".utf8)
         for notice in try openView().notices { Output.note(notice) }
     }
 
@@ -97,7 +98,8 @@ final class UIResponder: HTTPResponder {
             return .null
         case "api/stores": return try KeyQueries(scope: scope()).stores()
         case "api/accidents":
-            let (scope, start) = (try scope(), query.number("from"))
+            let scope = try scope()
+            let start = query.number("from")
             if start == nil, let progress = try search.advance(in: scope.view) {
                 return ["progress": progress]
             }

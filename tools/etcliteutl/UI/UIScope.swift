@@ -67,14 +67,21 @@ struct UIScope {
         let now = Int64(Date().timeIntervalSince1970 * 1000) * 1_000_000
         let moment = try query.text("when").map { try Moment(parsing: $0, now: now) }
         let index = try query.number("at") ?? view.index(at: moment, in: space)
-        let (windows, last) = (view.changes.windows, view.lastIndex)
+        let windows = view.changes.windows
+        let last = view.lastIndex
         if index > last { throw HistoryError.notYet(try view.current()) }
         guard let window = windows.first(where: { $0.contains(index) }) else { throw HistoryError.notRetained(windows) }
-        (self.view, self.space, self.index, self.window) = (view, space, index, window.start.index...min(window.end.index, last))
+        self.view = view
+        self.space = space
+        self.index = index
+        self.window = window.start.index...min(window.end.index, last)
         let name = query["key"] ?? query["prefix"] ?? []
-        (self.name, isPrefix, self.source) = (name, query["key"] == nil, source)
+        self.name = name
+        isPrefix = query["key"] == nil
+        self.source = source
         let layout = query.text("api") == "kubernetes" ? source.layout : nil
-        (self.layout, options) = (layout, KubernetesObject.Options(showsSecrets: query.text("secrets") == "shown"))
+        self.layout = layout
+        options = KubernetesObject.Options(showsSecrets: query.text("secrets") == "shown")
         let noisy = query.text("heartbeats") == "shown" ? [] : layout?.noisyPrefixes ?? []
         hiddenPrefixes = noisy.filter { !name.starts(with: $0) }
     }

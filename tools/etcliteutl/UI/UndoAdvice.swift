@@ -25,7 +25,9 @@ struct UndoAdvice {
     }
 
     private func undelete(_ object: ObjectKey, _ layout: ObjectLayout) throws(HistoryError) -> Advice? {
-        var (subject, until, purpose) = (object, scope.view.lastIndex, "To bring it back, if the cluster has lost it")
+        var subject = object
+        var until = scope.view.lastIndex
+        var purpose = "To bring it back, if the cluster has lost it"
         if scope.view.kind != .backup {
             let end = scope.window.upperBound
             until = try isDeleted(object, at: scope.index, layout) ? scope.index : end
@@ -36,7 +38,9 @@ struct UndoAdvice {
             ]
             for (kind, container) in containers {
                 guard try isDeleted(container, at: end, layout) else { continue }
-                (subject, until, purpose) = (container, end, "Its \(kind) was deleted too, and must come back first")
+                purpose = "Its \(kind) was deleted too, and must come back first"
+                subject = container
+                until = end
             }
         }
         let namespace = subject.namespace.isEmpty ? [] : [subject.namespace]
@@ -86,7 +90,8 @@ struct UndoAdvice {
 
     /// The line for a shell, with the flags that name the store.
     func command(_ arguments: [String]) -> String {
-        let (view, source) = (scope.view, scope.source)
+        let view = scope.view
+        let source = scope.source
         var words = ["etclitectl"] + arguments
         if scope.space == .v3, needsSource {
             words += [

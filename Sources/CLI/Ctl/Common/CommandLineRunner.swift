@@ -39,7 +39,8 @@ struct CommandLineRunner: Sendable {
             case .v3(isExplicit: true):
                 try await V3.Runner(context: context, help: V3.HelpPages(program: program), commands: v3Commands).run(words)
             case .v3(isExplicit: false):
-                (context.isAPIExplicit, context.environment) = (false, V2Spelling.translated(context.environment))
+                context.environment = V2Spelling.translated(context.environment)
+                context.isAPIExplicit = false
                 let help = V3.HelpPages(program: program, footer: Self.v2Note)
                 try await V3.Runner(context: context, help: help, commands: v3Commands).run(
                     V2Spelling.translated(words, extra: extra))

@@ -15,7 +15,8 @@ final class BackupHistory: HistorySource {
     var start: HistoryPosition { backup.now }
 
     init(_ backup: FileHistory, _ target: TargetCluster) async throws {
-        (self.backup, self.target) = (backup, target)
+        self.backup = backup
+        self.target = target
         now = HistoryPosition(
             index: min(backup.now.index, .max - 1) + 1, time: 0, revision: try await target.revision(), keysIndex: 0)
     }
@@ -47,7 +48,8 @@ final class BackupHistory: HistorySource {
     {
         try require(after: start, upTo: end)
         guard start < end else { return DifferencePage() }
-        let (old, new) = (try backup.page(of: keys, at: start), try await target.page(of: keys))
+        let old = try backup.page(of: keys, at: start)
+        let new = try await target.page(of: keys)
         // As if all of the backup's keys were deleted, and then all of the cluster's were written.
         let deleted = DifferencePage(differences: old.found.map { difference($0.key, from: $0.state, to: nil) }, next: old.next)
         let written = DifferencePage(differences: new.found.map { difference($0.key, from: nil, to: $0.state) }, next: new.next)

@@ -150,7 +150,8 @@ final class FileHistory: HistorySource {
     func page(of keys: KeySelection, at index: UInt64, limit: Int = 500, withValues: Bool = true) throws
         -> (found: [(key: [UInt8], state: KeyState)], next: [UInt8]?)
     {
-        var (found, next) = ([(key: [UInt8], state: KeyState)](), [UInt8]?.none)
+        var found = [(key: [UInt8], state: KeyState)]()
+        var next = [UInt8]?.none
         try view().scan(keys, at: index, withValues: withValues) { key, state in
             if found.count < limit { found.append((key, state)) } else { next = key }
             return next == nil ? .next : .stop

@@ -89,7 +89,8 @@ struct ForgetCommand {
     private func askMembers(timeout: Duration? = nil) async -> (statuses: [UInt64: ForgetStatus], problems: [String]) {
         let results: [Result<Inspect.ForgetReport, _>] = await client.callAll(
             Inspect.forgetPath, Inspect.Request(), at: endpoints, timeout: timeout)
-        var (statuses, problems) = ([UInt64: ForgetStatus](), [String]())
+        var statuses = [UInt64: ForgetStatus]()
+        var problems = [String]()
         for (endpoint, result) in zip(endpoints, results) {
             switch result {
             case .success(let report) where report.origin.cluster == origin.cluster:

@@ -50,7 +50,9 @@ final class HistoryClient: HistorySource {
     }
 
     init(_ connection: InspectClient, space: KeySpace, console: Console) async throws {
-        (self.connection, self.space, self.console) = (connection, space, console)
+        self.connection = connection
+        self.space = space
+        self.console = console
         try await refresh()
     }
 
@@ -64,7 +66,9 @@ final class HistoryClient: HistorySource {
         let certainDifference = time - min(max(time, sentAt), Self.systemTime)
         clockDifference = abs(certainDifference) > Self.maxClockDifference ? time - sentAt : 0
         ttlReading = (status.origin.ttlTime, .now)
-        (members, problems, now) = ([], [], status.current)
+        members = []
+        problems = []
+        now = status.current
         candidates = connection.otherEndpoints(than: endpoint, status.origin)
         add(Member(endpoint: endpoint, status: status))
     }
@@ -87,7 +91,8 @@ final class HistoryClient: HistorySource {
     }
 
     private func add(_ member: Member) {
-        let (name, origin) = (member.endpoint.text, member.status.origin)
+        let name = member.endpoint.text
+        let origin = member.status.origin
         guard origin.cluster == members.first?.status.origin.cluster ?? origin.cluster else {
             return problems.append("\(name) belongs to another cluster")
         }
@@ -225,18 +230,23 @@ final class HistoryClient: HistorySource {
         request.limit = pageSize
         request.acceptsPacked = true
         request.setFilter(filter, in: space)
-        var (after, skip) = (start, 0)
+        var after = start
+        var skip = 0
         while after < end {
             let (member, upTo) = try await source(after: after, upTo: end)
             while after < upTo {
-                (request.after, request.skip, request.upTo) = (after, skip, upTo)
+                request.after = after
+                request.skip = skip
+                request.upTo = upTo
                 guard let page: Inspect.Changes = try await call(.changes, request, at: member) else {
                     // Members may order the changes of one entry differently, so no other can continue within it.
                     guard skip == 0 else { throw CommandError(v3: problems.joined(separator: "\n")) }
                     break
                 }
                 guard (page.after, page.skip) > (after, skip) else { throw Self.noProgress(at: member.endpoint) }
-                (after, skip, isFiltered) = (page.after, page.skip, isFiltered || page.isFiltered)
+                isFiltered = isFiltered || page.isFiltered
+                after = page.after
+                skip = page.skip
                 reportProgress(at: after, after: start, upTo: end)
                 guard let changes = page.keyChanges(in: space) else {
                     throw CommandError(v3: "\(member.endpoint.text) returned a malformed page; use another endpoint")
@@ -252,14 +262,18 @@ final class HistoryClient: HistorySource {
         try await require(after: start, upTo: end)
         var request = Inspect.Request(keys)
         request.limit = pageSize
-        var (page, after) = (DifferencePage(), start)
+        var page = DifferencePage()
+        var after = start
         while after < end {
             let (member, upTo) = try await source(after: after, upTo: end)
-            (request.after, request.upTo) = (after, upTo)
+            request.after = after
+            request.upTo = upTo
             guard let response: Inspect.Differences = try await call(.differences, request, at: member) else { continue }
             let later = response.page(in: space)
             if let next = later.next, next.compareBytes(to: keys.range.start) <= 0 { throw Self.noProgress(at: member.endpoint) }
-            (page, after, isFiltered) = (page.followed(by: later), upTo, isFiltered || response.isFiltered)
+            isFiltered = isFiltered || response.isFiltered
+            page = page.followed(by: later)
+            after = upTo
         }
         return page
     }

@@ -43,7 +43,9 @@ struct TargetCluster {
 
     /// Of several states of one key, the last is returned.
     private func read(_ keys: [(key: [UInt8], revision: Int64)], withValues: Bool) async throws -> [[UInt8]: KeyState] {
-        var (states, rest, size) = ([[UInt8]: KeyState](), keys[...], Self.maxKeysPerTransaction)
+        var states = [[UInt8]: KeyState]()
+        var rest = keys[...]
+        var size = Self.maxKeysPerTransaction
         while !rest.isEmpty {
             var request = Etcdserverpb_TxnRequest()
             for (key, revision) in rest.prefix(size) {
@@ -69,8 +71,10 @@ struct TargetCluster {
         -> (found: [(key: [UInt8], state: KeyState)], next: [UInt8]?)
     {
         var request = Etcdserverpb_RangeRequest()
-        (request.key, request.rangeEnd) = (Data(keys.range.start.isEmpty ? [0] : keys.range.start), Data(keys.range.rangeEnd))
-        (request.limit, request.keysOnly) = (Int64(limit), !withValues)
+        request.key = Data(keys.range.start.isEmpty ? [0] : keys.range.start)
+        request.rangeEnd = Data(keys.range.rangeEnd)
+        request.limit = Int64(limit)
+        request.keysOnly = !withValues
         let response = try await client.call(.range, request, timeout: connection.queryTimeout)
         let found = response.kvs.map { (key: Array($0.key), state: Self.state($0)) }.filter { keys.contains($0.key) }
         return (found, response.more ? found.last.map { $0.key + [0] } : nil)

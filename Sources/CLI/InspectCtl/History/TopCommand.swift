@@ -9,7 +9,8 @@ import Recovery
 /// `etclitectl top`. See "Space and load" in docs/history.md.
 enum TopCommand {
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
-        let (limit, isJSON) = (try invocation.positive("limit"), try invocation.printsJSON())
+        let limit = try invocation.positive("limit")
+        let isJSON = try invocation.printsJSON()
         let milliseconds = Int(invocation.flags.duration("duration") / 1_000_000)
         guard (1...Inspect.maxSampleMilliseconds).contains(milliseconds), invocation.arguments.isEmpty else {
             throw CommandError(usage: "top takes no argument, and a --duration from 1ms to 10m")
@@ -21,7 +22,8 @@ enum TopCommand {
             let wanted = rows.filter { space == nil || $0.name.api == space?.rawValue }
             return TrafficTable(rows: Inspect.Traffic.busiest(limit, of: wanted), milliseconds: milliseconds)
         }
-        let (prefixes, clients) = (busiest(samples.flatMap(\.prefixes)), busiest(samples.flatMap(\.clients)))
+        let prefixes = busiest(samples.flatMap(\.prefixes))
+        let clients = busiest(samples.flatMap(\.clients))
         guard isJSON else {
             let members = samples.count == 1 ? "1 member" : "\(samples.count) members"
             let scope = "in \(Double(milliseconds) / 1000) s on \(members)"
@@ -46,7 +48,8 @@ enum TopCommand {
         let results: [Result<Inspect.Traffic, _>] = await client.callAll(
             Inspect.trafficPath, request, at: [endpoint] + client.otherEndpoints(than: endpoint, first.origin),
             timeout: .milliseconds(milliseconds) + client.v3.callTimeout)
-        var (samples, problems) = ([UInt64: Inspect.Traffic](), [String]())
+        var samples = [UInt64: Inspect.Traffic]()
+        var problems = [String]()
         for result in results {
             switch result {
             case .success(let sample): if sample.origin.cluster == first.origin.cluster { samples[sample.origin.member] = sample }
@@ -71,7 +74,8 @@ private struct TrafficTable {
 
     func text(_ heading: String) -> String {
         let lines = rows.map { row in
-            let (counts, tenths) = (row.counts, Int128(row.counts.requests) * 10_000 / Int128(milliseconds))
+            let counts = row.counts
+            let tenths = Int128(row.counts.requests) * 10_000 / Int128(milliseconds)
             return [
                 "\(tenths / 10).\(tenths % 10)", "\(counts.reads)", "\(counts.writes)", GoFormat.size(counts.writtenBytes),
                 "v\(row.name.api)", row.name.text.map { KeyFormat.format(Array($0)) } ?? "(other)",

@@ -23,7 +23,8 @@ enum ChangedCommand {
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
         try invocation.requireArguments(
             0, "kube changed takes no argument; select with --since, -n, -l and --by, or use `kube history`")
-        let (isJSON, console) = (try invocation.printsJSON(), invocation.console)
+        let isJSON = try invocation.printsJSON()
+        let console = invocation.console
         let reader = try await ObjectHistoryReader(invocation)
         let log = try await reader.readEdits()
         let entries = log.entries(command: reader.commandToRevertAnyway)

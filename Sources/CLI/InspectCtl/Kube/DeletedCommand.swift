@@ -23,7 +23,8 @@ enum DeletedCommand {
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
         try invocation.requireArguments(0, "kube deleted takes no argument; select with --since, -n and -l")
-        let (isJSON, console) = (try invocation.printsJSON(), invocation.console)
+        let isJSON = try invocation.printsJSON()
+        let console = invocation.console
         let reader = try await ObjectHistoryReader(invocation)
         try await reader.read()
         let deletions = reader.log.deletions()

@@ -23,7 +23,10 @@ final class KubeRevertRun {
         /// The reason why the values are not back, and the next step.
         var problem: String?
 
-        mutating func fail(_ status: Status, _ problem: String) { (self.status, self.problem) = (status, problem) }
+        mutating func fail(_ status: Status, _ problem: String) {
+            self.status = status
+            self.problem = problem
+         }
     }
 
     private(set) var items: [Item] = []

@@ -49,7 +49,8 @@ enum ObjectCommands {
     // MARK: get
 
     @Sendable private static func printObject(_ invocation: V3.Invocation) async throws {
-        let (flags, isJSON) = (invocation.flags, try invocation.printsJSON())
+        let flags = invocation.flags
+        let isJSON = try invocation.printsJSON()
         let (key, state, present) = try await read(invocation, at: invocation.moment("at"))
         let name = KeyFormat.format(key)
         guard let state else {
@@ -126,8 +127,11 @@ enum ObjectCommands {
     // MARK: history
 
     @Sendable private static func printHistory(_ invocation: V3.Invocation) async throws {
-        let (isJSON, options, console) = (try invocation.printsJSON(), options(invocation.flags), invocation.console)
-        let (since, until) = (try invocation.moment("since"), try invocation.moment("until"))
+        let isJSON = try invocation.printsJSON()
+        let options = options(invocation.flags)
+        let console = invocation.console
+        let since = try invocation.moment("since")
+        let until = try invocation.moment("until")
         let files = try invocation.fileHistory(scope: .changes(from: since, to: until))
         guard files?.isBackup != true else {
             throw CommandError(v3: "a backup has no history; use `kube get`, or a data directory or an archive as --source")
@@ -140,9 +144,11 @@ enum ObjectCommands {
         let end = if let until { try await history.index(until: until) } else { history.now.index }
         if start > end, !isExact { throw HistoryError.notRetained(await history.allWindows()) }
         guard start <= end else { throw CommandError(v3: "--since is later than --until; exchange them") }
-        let (windows, selection) = (await history.allWindows(), KeySelection(.v3, KeyRange(key)))
+        let windows = await history.allWindows()
+        let selection = KeySelection(.v3, KeyRange(key))
         let showsStatus = invocation.flags.bool("show-status")
-        var (count, hiddenCount) = (0, 0)
+        var count = 0
+        var hiddenCount = 0
         for window in windows where window.end.index > start && window.start.index < end {
             try await history.visitChanges(of: selection, after: max(start, window.start.index), upTo: min(end, window.end.index))
             { change in

@@ -248,7 +248,8 @@ final class UndeleteCommand {
         var now: Duration { .now - start }
         var schedule = UndeleteSchedule(wait: wait)
         if accident.deletions.areRecent { schedule.noteDeletion(at: now) }
-        var (writeCount, announced) = (0, Set<ObjectKey>())
+        var writeCount = 0
+        var announced = Set<ObjectKey>()
         while true {
             if try await run.stopAccident() { schedule.noteRescue(at: now) }
             // Once the deletions have paused, one elsewhere is more likely deliberate than a part of the accident.

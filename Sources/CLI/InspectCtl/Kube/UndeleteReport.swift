@@ -97,7 +97,8 @@ struct UndeleteReport {
 
     /// Empty if all objects are back, and all workloads run. The last line awaits a command.
     var failures: [String] {
-        let (missing, shortfalls) = (plan.missing, run.shortfalls.filter { !$0.lacksVolume })
+        let missing = plan.missing
+        let shortfalls = run.shortfalls.filter { !$0.lacksVolume }
         var lines = missing.map { $0.text(caveat: nil) }
         if !missing.isEmpty {
             lines.insert("\(missing.count) of \(plan.items.count) objects are not back, or did not stay:", at: 0)

@@ -19,7 +19,8 @@ struct PresentStates {
     func addChanges(to page: inout RevertPage, isAllNewer: Bool) async throws {
         let (states, revision) = try await states(of: page.undone.map(\.key))
         for undone in page.undone {
-            let (state, later) = (states[undone.key], page.later[undone.key])
+            let state = states[undone.key]
+            let later = page.later[undone.key]
             let isKnown = later.map { $0.index == 0 && $0.after == state } ?? (state == (isAllNewer ? nil : undone.after))
             guard !isKnown else { continue }
             // The revision of a deletion cannot be read, so the latest possible one stands for it.

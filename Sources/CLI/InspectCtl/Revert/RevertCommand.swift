@@ -77,7 +77,8 @@ final class RevertCommand {
             throw CommandError(usage: "revert takes one prefix, or one key with --exact")
         }
         let keys = KeyArgument(flags.arguments[0], isPrefix: !flags.bool("exact")).keys(in: invocation.keySpace)
-        let (to, until) = (try invocation.moment("to"), try invocation.moment("until"))
+        let to = try invocation.moment("to")
+        let until = try invocation.moment("until")
         let forceUntil = try invocation.moment("force-until")
         let files = try invocation.fileHistory(scope: .changes(from: to ?? .latest, to: nil))
         let backup = files?.isBackup == true ? files : nil
@@ -97,7 +98,8 @@ final class RevertCommand {
         let plan = flags.given.contains("plan") ? try RevertPlan(path: flags.string("plan")) : nil
         let (start, end): (HistoryPosition, HistoryPosition)
         if let plan {
-            (start, end) = (plan.header.to, plan.header.until)
+            start = plan.header.to
+            end = plan.header.until
         } else {
             for (flag, moment) in [("to", to), ("until", until), ("force-until", forceUntil)]
             where moment.map(history.isInFuture) == true {
@@ -116,7 +118,10 @@ final class RevertCommand {
             throw CommandError(
                 v3: "\(plan.path) is for another cluster, prefix, --source, --to or --until; run the command as it was printed")
         }
-        (self.invocation, self.to, self.until, self.plan) = (invocation, start, end, plan)
+        self.invocation = invocation
+        self.to = start
+        self.until = end
+        self.plan = plan
         var warnings: Set<String> = []
         pass = RevertPass(
             source: source, options: try await Self.options(flags, forceUntil: forceUntil, source), cluster: cluster,
@@ -163,7 +168,8 @@ final class RevertCommand {
 
     /// - Parameter makeWriter: Called for each pass, so that the second one checks the leases again.
     private func run(_ makeWriter: () -> some RevertWriter) async throws {
-        let (isJSON, isDryRun) = (try invocation.printsJSON(), flags.bool("dry-run"))
+        let isJSON = try invocation.printsJSON()
+        let isDryRun = flags.bool("dry-run")
         var writer = makeWriter()
         if isJSON, isDryRun { return try await printJSON { try await pass.preview(plan, &writer, report: $0) } }
         var total: UInt64?

@@ -61,7 +61,9 @@ final class RevertPlan {
             fclose(file)
             throw Self.invalid(path)
         }
-        (self.path, self.header, self.file) = (path, header, file)
+        self.path = path
+        self.header = header
+        self.file = file
     }
 
     deinit { fclose(file) }
@@ -124,7 +126,8 @@ final class RevertPlan {
 
     /// Empty at the end of the file and after an error.
     private static func readLine(_ file: UnsafeMutablePointer<FILE>) -> [UInt8] {
-        var (line, capacity) = (UnsafeMutablePointer<CChar>?.none, 0)
+        var line = UnsafeMutablePointer<CChar>?.none
+        var capacity = 0
         defer { free(line) }
         let count = getline(&line, &capacity, file)
         return count > 0 ? Array(UnsafeRawBufferPointer(start: line, count: count - 1)) : []

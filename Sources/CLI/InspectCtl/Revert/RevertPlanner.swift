@@ -25,7 +25,10 @@ struct RevertPlanner {
     /// The steps of the v2 directories whose descendants may still follow, outermost first.
     private var openDirectories: [RevertStep] = []
 
-    init(_ options: Options, lost: LostDirectories = LostDirectories()) { (self.options, self.lost) = (options, lost) }
+    init(_ options: Options, lost: LostDirectories = LostDirectories()) {
+        self.options = options
+        self.lost = lost
+     }
 
     /// Returns the steps that are due, in order.
     ///

@@ -93,18 +93,22 @@ extension RevertStep {
                 isLock ? "it belongs to a lock or an election" : nil,
                 removesDirectory ? "only if the directory is empty by then" : nil,
             ]
-            (label, detail) = (action, ([transition] + notes.compactMap { $0 }).joined(separator: "; "))
+            label = action
+            detail = ([transition] + notes.compactMap { $0 }).joined(separator: "; ")
         case .conflict:
             let reason = removesDirectory ? "the directory is not empty, or has changed" : "it or its parent has changed"
-            (label, detail) = ("conflict", "left alone: " + (later.map { "changed later (\($0))" } ?? reason))
+            label = "conflict"
+            detail = "left alone: " + (later.map { "changed later (\($0))" } ?? reason)
         case .expired:
             let lease = target?.lease ?? 0
-            (label, detail) = (
-                "skip",
-                lease == 0 ? "its TTL, or that of its directory, has run out" : "its lease \(GoFormat.lease(lease)) is gone"
-            )
-        case .lock: (label, detail) = ("skip", "it belongs to a lock or an election; only --force changes it")
-        case .tooLarge: (label, detail) = ("skip", "the guarded write is larger than the server accepts")
+            label = "skip"
+            detail = lease == 0 ? "its TTL, or that of its directory, has run out" : "its lease \(GoFormat.lease(lease)) is gone"
+        case .lock:
+            label = "skip"
+            detail = "it belongs to a lock or an election; only --force changes it"
+        case .tooLarge:
+            label = "skip"
+            detail = "the guarded write is larger than the server accepts"
         }
         return ColumnLayout.padded(label, to: 10) + KeyFormat.format(key) + "  " + detail
     }

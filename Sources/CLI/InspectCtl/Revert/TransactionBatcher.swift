@@ -25,7 +25,8 @@ struct TransactionBatcher {
     /// Removes and returns the next batch; nil if there is none, or if it has room for steps that are still to come.
     mutating func next(isLast: Bool) -> [RevertStep]? {
         guard !pending.isEmpty, isLast || pending.count > maxSteps || pendingBytes > maxBytes else { return nil }
-        var (batch, bytes) = ([RevertStep](), 0)
+        var batch = [RevertStep]()
+        var bytes = 0
         while let step = pending.first, batch.isEmpty || batch.count < maxSteps && bytes + Self.bytes(step) <= maxBytes {
             batch.append(pending.removeFirst())
             bytes += Self.bytes(step)

@@ -15,7 +15,9 @@ struct V2RevertWriter: RevertWriter {
     private(set) var revisions: [Int64] = []
 
     init(_ client: ClusterClient, timeout: Duration, now: @escaping () -> Int64) {
-        (self.client, self.timeout, self.now) = (client, timeout, now)
+        self.client = client
+        self.timeout = timeout
+        self.now = now
     }
 
     func liveLeases(among leases: Set<Int64>) -> Set<Int64> { [] }

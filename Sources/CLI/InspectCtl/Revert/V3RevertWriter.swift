@@ -18,7 +18,9 @@ struct V3RevertWriter: RevertWriter {
     private(set) var revisions: [Int64] = []
 
     init(_ cluster: TargetCluster, restoresExpired: Bool = false) {
-        (client, timeout, self.restoresExpired) = (cluster.client, cluster.connection.queryTimeout, restoresExpired)
+        client = cluster.client
+        timeout = cluster.connection.queryTimeout
+        self.restoresExpired = restoresExpired
     }
 
     mutating func liveLeases(among leases: Set<Int64>) async throws -> Set<Int64> {
@@ -111,8 +113,12 @@ struct V3RevertWriter: RevertWriter {
         var request = Etcdserverpb_TxnRequest()
         for step in batch {
             let key = Data(step.key)
-            var (compare, write, read) = (Etcdserverpb_Compare(), Etcdserverpb_RequestOp(), Etcdserverpb_RequestOp())
-            (compare.key, compare.target, compare.modRevision) = (key, .mod, expectedRevision(step))
+            var compare = Etcdserverpb_Compare()
+            var write = Etcdserverpb_RequestOp()
+            var read = Etcdserverpb_RequestOp()
+            compare.modRevision = expectedRevision(step)
+            compare.key = key
+            compare.target = .mod
             if let target = step.target {
                 write.requestPut.key = key
                 write.requestPut.value = Data(target.value)

@@ -53,8 +53,10 @@ package struct EditedObject {
         switch write {
         case .creation(let manager):
             creation = (change.withoutValues, manager ?? Self.unknownManager)
-            let (replaced, value) = (deletedValue, change.after?.value ?? [])
-            (deletion, deletedValue) = (nil, nil)
+            let replaced = deletedValue
+            let value = change.after?.value ?? []
+            deletion = nil
+            deletedValue = nil
             // Deleting an object and creating it again is a common way to overwrite it.
             guard let replaced, replaced != value else { return }
             guard let old = ObjectSettings(replaced), let new = ObjectSettings(value) else { return add(.unreadable, change) }
@@ -70,7 +72,9 @@ package struct EditedObject {
             for claim in claims.symmetricDifference(new.managedFields.claims) where earlierClaims[claim] == nil {
                 earlierClaims[claim] = claims.contains(claim)
             }
-        case .deletion: (deletion, deletedValue) = (change.withoutValues, change.before?.value)
+        case .deletion:
+            deletion = change.withoutValues
+            deletedValue = change.before?.value
         case .unreadable:
             firstEdit = firstEdit ?? change.withoutValues
             isUnreadable = true

@@ -23,7 +23,8 @@ struct JSONPatch {
         }
         var result = present
         for case (.member(let name), let parts) in Self.group(places) {
-            let (step, path) = (FieldPath.Step.member(name), pointer + Self.token(name))
+            let step = FieldPath.Step.member(name)
+            let path = pointer + Self.token(name)
             var value = step.value(in: target)
             if !parts.isEmpty {
                 // Kubernetes stores no empty map of labels or annotations.
@@ -44,7 +45,8 @@ struct JSONPatch {
     private mutating func restoreElements(
         _ places: [FieldPath], in present: [JSONValue], to target: JSONValue, at pointer: String
     ) -> [JSONValue] {
-        var (elements, missing) = (present, [Int]())
+        var elements = present
+        var missing = [Int]()
         for (step, parts) in Self.group(places) {
             guard let position = step.position(in: .array(elements)) else {
                 if let old = step.position(in: target) { missing.append(old) }

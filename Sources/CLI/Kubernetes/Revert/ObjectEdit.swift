@@ -71,7 +71,9 @@ package struct ObjectEdit {
         else { return nil }
         let changes = after.changes(from: before)
         guard changes.count < FieldChange.maxCount else { return nil }
-        (self.object, self.before, self.after) = (object, before, after)
+        self.object = object
+        self.before = before
+        self.after = after
         allFields = changes.compactMap { change in
             let writes = object.writes.filter { $0.key.overlaps(change.place) }.values.joined().map { ($0.key, $0.value) }
             let latest = Dictionary(writes, uniquingKeysWith: max).sorted { $0.value < $1.value }
@@ -87,7 +89,8 @@ package struct ObjectEdit {
         guard let present = ObjectSettings(value), present.apiVersion == after.apiVersion else { throw .unreadable }
         guard present.metadata.deletionTimestamp == nil else { throw .deleted }
         guard present.metadata.uid == after.metadata.uid else { throw .replaced }
-        var (places, pending) = ([FieldPath](), [FieldPath]())
+        var places = [FieldPath]()
+        var pending = [FieldPath]()
         for field in allFields where field.change.place != places.last {
             let place = field.change.place
             places.append(place)

@@ -128,7 +128,8 @@ package struct Accident {
         var starts: [String: KeyChange] = [:]
         var candidates: [Member] = []
         for deletion in burst.deletions {
-            let (root, early) = (deletion.root, deletion.earlyDependents)
+            let root = deletion.root
+            let early = deletion.earlyDependents
             if starts[root.key.home] == nil { starts[root.key.home] = root.change }
             for removal in deletion.removals {
                 // A deletion in another namespace is no cause of an edit.
@@ -147,7 +148,8 @@ package struct Accident {
     /// - Parameter candidates: The removals of one key, oldest first.
     private static func merge(_ candidates: [Member], _ log: DeletionLog) -> Member {
         var member = candidates[0]
-        let (node, last) = (member.removal.node, candidates[candidates.count - 1].removal)
+        let node = member.removal.node
+        let last = candidates[candidates.count - 1].removal
         member.lastIndex = last.change.index
         // A Secret with an owner was made again by that owner. One without may as well have been rotated.
         member.rivalIndex =

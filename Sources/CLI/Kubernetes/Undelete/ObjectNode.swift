@@ -11,7 +11,8 @@ package struct ObjectNode: Equatable, Sendable {
     let lostHost: ObjectKey?
 
     package init(_ key: ObjectKey, value: [UInt8]) {
-        (self.key, metadata) = (key, ObjectMetadata(value))
+        self.key = key
+        metadata = ObjectMetadata(value)
         lostHost = key.qualifiedResource == "pods" ? Self.lostHost(ofPod: value) : nil
         if key.qualifiedResource == "endpoints" {
             service = ObjectKey(resource: "services", namespace: key.namespace, name: key.name)

@@ -3,9 +3,13 @@ import GoCompat
 /// The edits that an undelete makes to a stored object. They keep all other fields, and return nil for an unreadable value.
 enum StoredValueEdit {
     /// The field numbers of `raw` in the envelope, of `metadata` in the object, and of `ownerReferences` in that.
-    private static let (raw, metadata, owners) = (2, 1, 13)
+    private static let raw = 2
+    private static let metadata = 1
+    private static let owners = 13
     /// Those of `status` in a Pod, and of `phase` and `qosClass` in that.
-    static let (status, phase, qosClass) = (3, 1, 9)
+    static let status = 3
+    static let phase = 1
+    static let qosClass = 9
 
     /// Returns `value` with the owner references of `source`, or with none.
     static func replacingOwners(in value: [UInt8], from source: [UInt8] = []) -> [UInt8]? {

@@ -15,10 +15,13 @@ package struct WriteOrder {
 
     package init(_ nodes: [ObjectNode]) {
         let index = ObjectIndex(nodes)
-        var (owners, containers) = (nodes.map(index.owners), nodes.map(index.containers))
+        var owners = nodes.map(index.owners)
+        var containers = nodes.map(index.containers)
         var stage = nodes.map { $0.key.isContainer ? 0 : $0.metadata == nil ? nodes.count + 1 : 1 }
         for position in nodes.indices where nodes[position].key.isNamespaceDefault && !containers[position].isEmpty {
-            (owners[position], containers[position], stage[position]) = (owners[position] + containers[position], [], 0)
+            owners[position] = owners[position] + containers[position]
+            containers[position] = []
+            stage[position] = 0
         }
         let sorted = Self.sortTopologically(parents: zip(owners, containers).map(+))
         for position in sorted {
@@ -41,11 +44,13 @@ package struct WriteOrder {
         var children = parents.map { _ in [Int]() }
         for child in parents.indices { for parent in parents[child] { children[parent].append(child) } }
         var waiting = parents.map(\.count)
-        var (sorted, firstWaiting) = (parents.indices.filter { waiting[$0] == 0 }, 0)
+        var sorted = parents.indices.filter { waiting[$0] == 0 }
+        var firstWaiting = 0
         for next in parents.indices {
             if next == sorted.count {
                 while waiting[firstWaiting] <= 0 { firstWaiting += 1 }
-                var (member, seen) = (firstWaiting, Set<Int>())
+                var member = firstWaiting
+                var seen = Set<Int>()
                 while seen.insert(member).inserted { member = parents[member].first { waiting[$0] > 0 } ?? member }
                 waiting[member] = 0
                 sorted.append(member)
@@ -71,7 +76,8 @@ package struct WriteOrder {
         }
         for position in sorted {
             for link in links(position) {
-                let (own, other) = (leader(position), leader(link))
+                let own = leader(position)
+                let other = leader(link)
                 leaders[own] = other
             }
         }

@@ -9,5 +9,8 @@ package struct LeaseKeyQuery: Hashable, Sendable {
     package let lease: Int64
     package let selection: Selection
 
-    package init(lease: Int64, _ selection: Selection) { (self.lease, self.selection) = (lease, selection) }
+    package init(lease: Int64, _ selection: Selection) {
+        self.lease = lease
+        self.selection = selection
+     }
 }

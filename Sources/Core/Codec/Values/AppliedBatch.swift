@@ -54,7 +54,8 @@ package struct AppliedRequest: Sendable {
     package var nanoseconds: Int64 = 0
 
     package init(_ payload: EntryPayload, operation: Command.Operation?, outcome: AppliedOutcome) {
-        (request, proposer) = (payload.request, payload.proposer)
+        request = payload.request
+        proposer = payload.proposer
         self.operation = operation
         self.outcome = outcome
     }

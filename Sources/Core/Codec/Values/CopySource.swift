@@ -10,6 +10,8 @@ package struct CopySource: Sendable {
     package let close: @Sendable () -> Void
 
     package init(size: UInt64, read: @escaping Read, close: @escaping @Sendable () -> Void) {
-        (self.size, self.read, self.close) = (size, read, close)
+        self.size = size
+        self.read = read
+        self.close = close
     }
 }

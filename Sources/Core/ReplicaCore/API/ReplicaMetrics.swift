@@ -138,7 +138,10 @@ package struct OutcomeDurations: Sendable {
     package private(set) var successes: DurationHistogram
     package private(set) var failures: DurationHistogram
 
-    package init(_ buckets: DurationHistogram) { (successes, failures) = (buckets, buckets) }
+    package init(_ buckets: DurationHistogram) {
+        successes = buckets
+        failures = buckets
+     }
 
     package mutating func add(_ other: OutcomeDurations) {
         successes.add(other.successes)

@@ -19,7 +19,10 @@ package struct RequestTiming: Equatable, Sendable {
         submitted: MonotonicTime, proposed: MonotonicTime? = nil, dispatched: MonotonicTime? = nil,
         completed: MonotonicTime? = nil
     ) {
-        (self.submitted, self.proposed, self.dispatched, self.completed) = (submitted, proposed, dispatched, completed)
+        self.submitted = submitted
+        self.proposed = proposed
+        self.dispatched = dispatched
+        self.completed = completed
     }
 }
 

@@ -8,7 +8,8 @@ package struct UpgradeStatus: Sendable {
     package let members: [(record: MemberRecord, program: MemberProgram?)]
 
     package init(format: Int, members: [(record: MemberRecord, program: MemberProgram?)]) {
-        (self.format, self.members) = (format, members)
+        self.format = format
+        self.members = members
     }
 
     /// The newest format that any member supports.

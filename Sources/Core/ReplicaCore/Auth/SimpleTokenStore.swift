@@ -48,7 +48,10 @@ package struct SimpleTokenStore: Sendable {
         return login.user
     }
 
-    mutating func removeAll() { (logins, digests) = ([:], []) }
+    mutating func removeAll() {
+        logins = [:]
+        digests = []
+     }
 
     /// Examines the next few tokens. Removes the expired ones and, if the store is full, the least recently used of them.
     private mutating func evict(at now: MonotonicTime) {

@@ -21,7 +21,10 @@ final class ClockSteps: ReplicaComponent {
     }
 
     func handleApplied(time: Int64, ttlClockOffset: Int64) {
-        if ttlClockOffset != appliedOffset { (appliedOffset, pendingUntil) = (ttlClockOffset, .min) }
+        if ttlClockOffset != appliedOffset {
+            appliedOffset = ttlClockOffset
+            pendingUntil = .min
+         }
         if clock.isEstimated { clock.estimate(lastTime: time, ttlClockOffset: ttlClockOffset, voters: raft.configuration.voters) }
         if announcedTerm != raft.term { stepIfDue() }
     }

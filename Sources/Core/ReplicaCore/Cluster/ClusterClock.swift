@@ -42,7 +42,8 @@ final class ClusterClock {
 
     /// Continues after a downtime, whose length only the system clocks tell. The TTL clock does not go back behind the last entry.
     func estimate(lastTime: Int64, ttlClockOffset offset: Int64, voters: [MemberID]) {
-        let (base, bootTime) = (agreedBase(of: voters, nearest: systemBase), timers.bootTime)
+        let base = agreedBase(of: voters, nearest: systemBase)
+        let bootTime = timers.bootTime
         let time = Self.clamped(Int128(base + bootTime))
         let continued = max(time, Self.validTimes.contains(lastTime) ? lastTime : 0)
         // After a run with a slow clock, its correction looks like a downtime. In doubt it counts as a step, which ends no TTL.
@@ -64,7 +65,8 @@ final class ClusterClock {
 
     /// - Parameter leaderTerm: The term in which this member leads, if it does.
     func reading(leaderTerm: Term?) -> ClockReading {
-        let (base, bootTime) = (systemBase, timers.bootTime)
+        let base = systemBase
+        let bootTime = timers.bootTime
         return ClockReading(
             isEstimated ? .estimate : leaderTerm == term ? .leader : .follower, term: term ?? 0, systemTime: base + bootTime,
             ttlTime: ttlBase + bootTime,
@@ -105,7 +107,8 @@ final class ClusterClock {
     private func agreedBase(of voters: [MemberID], nearest current: Int64) -> Int64 {
         let own = systemBase
         let bases = (voters.compactMap { peerBases[$0] } + [own]).sorted()
-        let (low, high) = (bases[(bases.count - 1) / 2], bases[bases.count / 2])
+        let low = bases[(bases.count - 1) / 2]
+        let high = bases[bases.count / 2]
         let median = abs(low - current) <= abs(high - current) ? low : high
         return abs(median - own) > Self.maxPeerError ? median : own
     }

@@ -29,7 +29,10 @@ extension ClusterMembership {
         return version
     }
 
-    mutating func update(clusterVersion version: String) { (clusterVersion, proposedVersion) = (version, nil) }
+    mutating func update(clusterVersion version: String) {
+        clusterVersion = version
+        proposedVersion = nil
+     }
 
     /// Nil for a peer that is not connected, because it may have restarted with another program.
     func program(of member: MemberID, connected: some Collection<MemberID>) -> MemberProgram? {

@@ -60,7 +60,8 @@ package final class MemberChanges: ReplicaComponent {
     // MARK: Upgrades
 
     package func upgradeStatus() -> UpgradeStatus {
-        let (state, connected) = (membership.state, network.connections.keys)
+        let state = membership.state
+        let connected = network.connections.keys
         let members = membership.records.map { (record: $0, program: state.program(of: MemberID($0.id), connected: connected)) }
         return UpgradeStatus(format: state.format, members: members)
     }

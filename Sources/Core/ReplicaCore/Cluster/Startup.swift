@@ -36,7 +36,8 @@ final class Startup: ReplicaComponent {
     /// Records that all previously acknowledged writes are applied on this member.
     func handleCaughtUp() {
         guard !hasCaughtUp else { return }
-        (hasCaughtUp, barrier) = (true, nil)
+        hasCaughtUp = true
+        barrier = nil
         disk.mayBeBehindItself = false
         files.archive(upTo: raft.applied.index)
         publishSelf()
@@ -51,7 +52,8 @@ final class Startup: ReplicaComponent {
     }
 
     private func publishSelf() {
-        let (isSingleVoter, now) = (raft.isSingleVoter, timers.monotonic)
+        let isSingleVoter = raft.isSingleVoter
+        let now = timers.monotonic
         for change in membership.state.selfRegistrationChanges(isSingleVoter: isSingleVoter, at: now) { propose(change) }
         decideClusterVersion()
     }
@@ -59,7 +61,9 @@ final class Startup: ReplicaComponent {
     /// On the leader, proposes a new cluster version if one is due.
     func decideClusterVersion() {
         guard raft.isLeading, hasCaughtUp, !disk.isStopping else { return }
-        let (since, now, connected) = (raft.leaderTracker.sinceMonotonic, timers.monotonic, network.connections.keys)
+        let since = raft.leaderTracker.sinceMonotonic
+        let now = timers.monotonic
+        let connected = network.connections.keys
         guard let version = membership.state.versionToPropose(leadingSince: since, at: now, connected: connected) else { return }
         propose(.clusterVersion(version.text))
     }

@@ -86,7 +86,10 @@ package struct FinishedBackup: Sendable {
     let source: CopySource
     let stateHash: String
 
-    package init(source: CopySource, stateHash: String) { (self.source, self.stateHash) = (source, stateHash) }
+    package init(source: CopySource, stateHash: String) {
+        self.source = source
+        self.stateHash = stateHash
+     }
 }
 
 /// The reason why a copy could not be made or verified.

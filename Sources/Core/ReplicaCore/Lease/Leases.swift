@@ -181,7 +181,8 @@ package final class Leases: ReplicaComponent {
     // MARK: Applied entries
 
     func handleApplied(_ batch: AppliedBatch) {
-        let (now, noOpIndex) = (timers.monotonic, raft.machine.noOpIndex)
+        let now = timers.monotonic
+        let noOpIndex = raft.machine.noOpIndex
         for offset in batch.results.indices {
             // Timers start after the entries of earlier terms, which may reset checkpoints, and before this leader's own grants.
             if batch.index(ofResult: offset) == noOpIndex { startTimers(at: now) }

@@ -154,7 +154,8 @@ struct Lessor {
     }
 
     private mutating func rebuildHeap() {
-        (expiryHeap, unqueued) = (Heap(), applied.byID.elements.makeIterator())
+        expiryHeap = Heap()
+        unqueued = applied.byID.elements.makeIterator()
         _ = fillHeap()
     }
 
@@ -202,7 +203,8 @@ struct Lessor {
     mutating func stopLeading() {
         leadership = nil
         timers = LeaseMap()
-        (expiryHeap, unqueued) = (Heap(), nil)
+        expiryHeap = Heap()
+        unqueued = nil
         withoutCheckpoint = LeaseMap()
         pendingRevokes = [:]
     }

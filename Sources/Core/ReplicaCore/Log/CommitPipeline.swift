@@ -94,7 +94,8 @@ final class CommitPipeline: ReplicaComponent {
             stateQueue.allowFlush(upTo: flushLimit)
             barriers.removeAll { $0 <= flushLimit }
         }
-        let (committed, isSingleVoter) = (applyLimit, raft.isSingleVoter)
+        let committed = applyLimit
+        let isSingleVoter = raft.isSingleVoter
         guard committed > tracker.dispatched else { return }
         let isBacklogged = stateQueue.isBacklogged
         guard

@@ -15,7 +15,8 @@ final class ForwardedWrites: ReplicaComponent {
 
     /// Passes a forwarded batch to Raft without the writes that `AccessPolicy` rejects, and reports those as denied.
     func receive(_ payloads: [EntryPayload], number: UInt64, from member: MemberID, to leader: MemberID, term: Term) {
-        let (policy, state) = (context.configuration.accessPolicy, accounts.store)
+        let policy = context.configuration.accessPolicy
+        let state = accounts.store
         let rejected = payloads.filter { policy.rejectsForwarded($0, in: state) }
         let allowed = rejected.isEmpty ? payloads : payloads.filter { !policy.rejectsForwarded($0, in: state) }
         let wasNew = raft.machine.isNewForward(number, from: member, term: term)

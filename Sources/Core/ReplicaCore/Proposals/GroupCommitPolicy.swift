@@ -52,7 +52,8 @@ struct GroupCommitPolicy {
         let deadline = completedAt.map { $0 + min($0 - proposedAt, Self.maxDelayNanoseconds) } ?? since + Self.maxDelayNanoseconds
         guard now < deadline else {
             if isDelaying {
-                (batchesToSkip, backoffExponent) = (1 << backoffExponent, min(backoffExponent + 2, Self.maxBackoffExponent))
+                batchesToSkip = 1 << backoffExponent
+                backoffExponent = min(backoffExponent + 2, Self.maxBackoffExponent)
             }
             return nil
         }
@@ -62,7 +63,10 @@ struct GroupCommitPolicy {
 
     /// Records that a batch was proposed, for any reason.
     mutating func recordProposal(waiting: Int, at now: MonotonicTime) {
-        (expected, proposedAt, completedAt, delayedSince) = (waiting, now, nil, nil)
+        expected = waiting
+        proposedAt = now
+        completedAt = nil
+        delayedSince = nil
         batchesToSkip = max(0, batchesToSkip - 1)
     }
 }

@@ -32,7 +32,8 @@ final class KeyExpiry: ReplicaComponent {
     func proposeSlice(upTo time: Int64) {
         guard raft.isEstablishedLeader, disk.canExpire, !disk.isStopping, time <= clock.ttlNow else { return endSlice() }
         var command = Command(.expire, .root)
-        (command.expiration, command.ttlClockOffset) = (time, clock.ttlClockOffset)
+        command.ttlClockOffset = clock.ttlClockOffset
+        command.expiration = time
         let payload = CommandCodec.encode(command, time: clock.now, client: [], request: proposals.newRequest())
         // Never forwarded, because the next leader's clock may be behind this one.
         let last = raft.machine.core.last

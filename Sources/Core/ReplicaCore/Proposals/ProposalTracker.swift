@@ -42,7 +42,8 @@ struct ProposalTracker {
     private var waitList = WaitList<Pending>()
     /// The total size of the pending proposals.
     private(set) var bytes = 0
-    private var (adminCount, adminBytes) = (0, 0)
+    private var adminCount = 0
+    private var adminBytes = 0
     private var batch: [EntryPayload] = []
     private var batchBytes = 0
     private var batchTime = BatchTime()
@@ -94,7 +95,10 @@ struct ProposalTracker {
     mutating func add(_ payload: EntryPayload, start: MonotonicTime, timeout: Int64, _ completion: Completion) {
         let size = payload.size + Self.overhead
         bytes += size
-        if case .admin = completion { (adminCount, adminBytes) = (adminCount + 1, adminBytes + size) }
+        if case .admin = completion {
+            adminCount = adminCount + 1
+            adminBytes = adminBytes + size
+         }
         waitList.add(
             payload.request, deadline: start + timeout,
             Pending(request: payload.request, start: start, bytes: size, completion: completion, batchTime: batchTime))
@@ -161,7 +165,8 @@ struct ProposalTracker {
         for position in batch.results.indices where batch.results[position].proposer == proposer {
             guard let pending = remove(batch.results[position].request) else { continue }
             var timing = pending.timing
-            (timing.dispatched, timing.completed) = (dispatched, now)
+            timing.dispatched = dispatched
+            timing.completed = now
             timing.fsync = timeline.commitNanoseconds(of: batch.index(ofResult: position))
             timing.execution = batch.results[position].nanoseconds
             callbacks.append(Self.callback(of: batch.results[position].outcome, to: pending.completion, timing))
@@ -250,6 +255,9 @@ struct ProposalTracker {
 
     private mutating func releaseCapacity(_ pending: Pending) {
         bytes -= pending.bytes
-        if case .admin = pending.completion { (adminCount, adminBytes) = (adminCount - 1, adminBytes - pending.bytes) }
+        if case .admin = pending.completion {
+            adminCount = adminCount - 1
+            adminBytes = adminBytes - pending.bytes
+         }
     }
 }

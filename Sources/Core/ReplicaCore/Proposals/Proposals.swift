@@ -120,7 +120,8 @@ package final class Proposals: ReplicaComponent {
     }
 
     private func proposeOrDelay() {
-        let (now, isSingleVoter) = (timers.monotonic, raft.isSingleVoter)
+        let now = timers.monotonic
+        let isSingleVoter = raft.isSingleVoter
         guard let deadline = tracker.delayDeadline(isSingleVoter: isSingleVoter, at: now) else { return proposeBatch() }
         if let timerDue, timerDue <= deadline { return }
         timer?.cancel()
@@ -129,7 +130,8 @@ package final class Proposals: ReplicaComponent {
     }
 
     private func handleTimer() {
-        (timer, timerDue) = (nil, nil)
+        timer = nil
+        timerDue = nil
         if tracker.isDelaying, !disk.isStopping { work.perform { proposeOrDelay() } }
     }
 

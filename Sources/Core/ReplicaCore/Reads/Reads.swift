@@ -186,7 +186,8 @@ package final class Reads: ReplicaComponent {
 
     private func requestReadIndexForGroup() {
         guard !disk.isStopping else { return }
-        let (number, members) = (newNumber(), exchange(&group, with: []))
+        let number = newNumber()
+        let members = exchange(&group, with: [])
         enqueue(number, .action { [unowned self] in work.inSlices(members) { [unowned self] in release($0) } })
         work.perform { raft.step(.readRequested(number)) }
     }

@@ -74,7 +74,8 @@ package final class V3Reads {
             return .completed
         }
         lastNumber += 1
-        let (number, now) = (lastNumber, timers.monotonic)
+        let number = lastNumber
+        let now = timers.monotonic
         if isSerializable || view.isLinearizable {
             reads[number] = Read(cursor: cursor, completion: completion, timing: RequestTiming(submitted: now, dispatched: now))
             startStep(of: cursor, number, in: view)
@@ -147,7 +148,8 @@ package final class V3Reads {
 
     private func release(_ group: Group, failure: Unavailable?) {
         group.token = .completed
-        let (view, now) = (host.readView, timers.monotonic)
+        let view = host.readView
+        let now = timers.monotonic
         for number in group.numbers {
             if let reason = failure ?? view.rejection {
                 fail(number, reason)

@@ -26,7 +26,10 @@ final class DeferredWork {
     /// Each call handles one element of a list, or returns false at its end.
     private var slicedLists = Deque<() -> Bool>()
 
-    init(network: any PeerNetwork, timers: any ReplicaTimers) { (self.network, self.timers) = (network, timers) }
+    init(network: any PeerNetwork, timers: any ReplicaTimers) {
+        self.network = network
+        self.timers = timers
+     }
 
     /// Calls `body` for each element in later updates, one `WorkSlice` at a time.
     func inSlices<Element>(_ elements: some Sequence<Element>, _ body: @escaping (Element) -> Void) {

@@ -131,7 +131,8 @@ package final class RaftNode {
     private static let maxDelayMilliseconds: UInt64 = 86_400_000
 
     private func handleTimer() {
-        (timer, timerDue) = (nil, nil)
+        timer = nil
+        timerDue = nil
         guard !disk.isStopping else { return }
         work.perform {
             let now = timers.monotonicMilliseconds

@@ -38,7 +38,8 @@ package final class Statistics: ReplicaComponent {
         status.fault = disk.fault
         status.isOutOfService = disk.isOutOfService || disk.mayBeBehindItself
         status.rejectsReads = disk.mayBeBehindItself
-        (status.now, status.ttlClockOffset) = (clock.now, clock.ttlClockOffset)
+        status.now = clock.now
+        status.ttlClockOffset = clock.ttlClockOffset
         status.electionTimeoutMilliseconds = context.configuration.electionMilliseconds
         return status
     }

@@ -20,7 +20,8 @@ final class EventBatch {
     }
 
     init(_ events: [MVCCEvent], chargedTo queue: WatchQueue) {
-        (self.events, self.queue) = (events, queue)
+        self.events = events
+        self.queue = queue
         byKey = events.indices.sorted { events[$0].state.key.compareBytes(to: events[$1].state.key) < 0 }
         firstRevision = events.lazy.map(\.state.modified).min() ?? 0
         shared = Array(repeating: nil, count: events.count)

@@ -25,7 +25,10 @@ final class IntervalTree<Value> {
         var height = 1
 
         init(_ position: Position, end: [UInt8]?, _ value: Value) {
-            (self.position, self.end, self.value, maxEnd) = (position, end, value, end)
+            self.position = position
+            self.end = end
+            self.value = value
+            maxEnd = end
         }
 
         private var balance: Int { (right?.height ?? 0) - (left?.height ?? 0) }

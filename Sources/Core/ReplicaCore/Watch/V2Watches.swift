@@ -17,7 +17,9 @@ package final class V2Watches: ReplicaComponent {
         var needsFlush = false
 
         init(_ lookup: V2WatchLookup, isStream: Bool, sink: any WatchSink) {
-            (self.lookup, self.isStream, self.sink) = (lookup, isStream, sink)
+            self.lookup = lookup
+            self.isStream = isStream
+            self.sink = sink
         }
     }
 
@@ -31,7 +33,10 @@ package final class V2Watches: ReplicaComponent {
     /// An event that has waited this long goes to few streams. The others end, because they cannot catch up.
     private static let overload = (nanoseconds: Int64(10_000_000_000), watchers: 256)
 
-    init(_ context: ReplicaContext) { (self.context, queue) = (context, WatchQueue(context)) }
+    init(_ context: ReplicaContext) {
+        self.context = context
+        queue = WatchQueue(context)
+     }
 
     /// The watchers that wait for an event.
     var count: Int { index.count }
@@ -125,7 +130,8 @@ package final class V2Watches: ReplicaComponent {
                     queue.addSteps(for: touched, flush)
                     return false
                 }
-                (shared, matches) = (SharedEvent(next), index.watchers(of: next)[...])
+                shared = SharedEvent(next)
+                matches = index.watchers(of: next)[...]
                 queue.charge(4 + next.removedBelow.count)
                 return true
             }

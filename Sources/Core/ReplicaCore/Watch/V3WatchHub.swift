@@ -51,7 +51,11 @@ final class V3Watcher {
     fileprivate init(
         _ options: MVCCWatch, of stream: MVCCWatchStream, number: UInt64, next: Int64, at now: MonotonicTime
     ) {
-        (self.options, self.stream, self.number, self.next, lastNotifiedAt) = (options, stream, number, next, now)
+        self.options = options
+        self.stream = stream
+        self.number = number
+        self.next = next
+        lastNotifiedAt = now
     }
 
     var id: Int64 { options.id }
@@ -74,7 +78,9 @@ final class V3WatchHub: ReplicaComponent {
     private static let watchersPerSearch = 128
 
     init(_ context: ReplicaContext, revisions: (current: Int64, compacted: Int64)) {
-        (self.context, self.revisions, queue) = (context, revisions, WatchQueue(context))
+        self.context = context
+        self.revisions = revisions
+        queue = WatchQueue(context)
     }
 
     /// Returns a watcher that is synced if it can be, and otherwise detached.
@@ -93,7 +99,9 @@ final class V3WatchHub: ReplicaComponent {
     func end(_ watcher: V3Watcher, compacted: Int64? = nil) {
         detach(watcher)
         // A queue may refer to the watcher for a while, but its client no longer pays for the keys.
-        (watcher.state, watcher.pin, watcher.options.range) = (.closed, nil, KeyRange([]))
+        watcher.state = .closed
+        watcher.pin = nil
+        watcher.options.range = KeyRange([])
         watcher.stream.watchers[watcher.id] = nil
         watcher.stream.futureStarts[watcher.id] = nil
         count(watcher, -1)
@@ -114,7 +122,9 @@ final class V3WatchHub: ReplicaComponent {
     }
 
     func markSynced(_ watcher: V3Watcher) {
-        (watcher.state, watcher.hasBeenSynced, watcher.pin) = (.synced, true, nil)
+        watcher.state = .synced
+        watcher.hasBeenSynced = true
+        watcher.pin = nil
         if watcher.options.wantsPrevious { hasPreviousValues = true }
         synced.insert(watcher, at: watcher.position, end: watcher.options.range.upperBound)
         counts.synced += 1

@@ -23,7 +23,8 @@ package final class V3Watches: ReplicaComponent {
     private static let allKeys = KeyRange([], .open)
 
     init(_ context: ReplicaContext, state: AppliedState) {
-        (self.context, revisions) = (context, state.revisions)
+        self.context = context
+        revisions = state.revisions
         hub = V3WatchHub(context, revisions: state.revisions)
         catchUp = WatchCatchUp(hub, state: state)
     }
@@ -151,7 +152,8 @@ package final class V3Watches: ReplicaComponent {
         submit(bytes: bytes) { [self, compacted = revisions.compacted] in
             hub.revisions = (revision, min(compacted, revision))
             guard let first = events.first?.state.modified else { return }
-            let (batch, now) = (EventBatch(events, chargedTo: hub.queue), timers.monotonic)
+            let batch = EventBatch(events, chargedTo: hub.queue)
+            let now = timers.monotonic
             var allowance = queue.delay < Self.overload.nanoseconds ? Int.max : Self.overload.watchers
             // One entry loads only so many previous values. The history has the others.
             let lacksPrevious = hub.counts.wantingPrevious > 0 && events.contains(where: \.lacksPrevious)
@@ -214,12 +216,14 @@ package final class V3Watches: ReplicaComponent {
         let current = hub.revisions.current
         queue.charge(stream.futureStarts.count / 64)
         guard stream.futureStarts.values.allSatisfy({ $0 - 1 <= current }) else { return }
-        (stream.wantsProgress, stream.futureStarts) = (false, [:])
+        stream.wantsProgress = false
+        stream.futureStarts = [:]
         stream.sink?.progress(watch: nil, revision: current)
     }
 
     private func notifyIdleWatchers(at now: MonotonicTime) {
-        let (interval, current) = (context.configuration.watchProgressNanoseconds, hub.revisions.current)
+        let interval = context.configuration.watchProgressNanoseconds
+        let current = hub.revisions.current
         guard hub.counts.wantingProgress > 0, now - lastProgressScan >= interval / 8 else { return }
         lastProgressScan = now
         hub.visitSynced(in: [Self.allKeys]) { [hub] watcher in

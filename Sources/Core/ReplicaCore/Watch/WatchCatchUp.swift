@@ -52,9 +52,10 @@ final class WatchCatchUp: ReplicaComponent {
     private static let watchersPerWake = 64
 
     init(_ hub: V3WatchHub, state: AppliedState) {
-        (context, self.hub, skippedRevisions, oldestRevision) = (
-            hub.context, hub, state.skippedRevisions, state.revisions.compacted
-        )
+        context = hub.context
+        self.hub = hub
+        skippedRevisions = state.skippedRevisions
+        oldestRevision = state.revisions.compacted
     }
 
     /// Makes a watcher continue from the history at `revision`.
@@ -85,7 +86,8 @@ final class WatchCatchUp: ReplicaComponent {
 
     /// Abandons all queries after a snapshot, in whose file their cursors mean nothing.
     func restart(from state: AppliedState) {
-        (skippedRevisions, oldestRevision) = (state.skippedRevisions, state.revisions.compacted)
+        skippedRevisions = state.skippedRevisions
+        oldestRevision = state.revisions.compacted
         for group in lanes.compactMap(\.reading) + lanes.flatMap(\.waiting) {
             hub.queue.addSteps(for: group.watchers) { [self] in if group.contains($0) { enqueue($0) } }
         }
@@ -169,7 +171,8 @@ final class WatchCatchUp: ReplicaComponent {
     func handleRevisions(_ query: CatchUpQuery, _ events: [MVCCEvent], next: Int64, rest: RevisionCursor?) {
         guard let lane = lanes.firstIndex(where: { $0.reading?.number == query.number }), let group = lanes[lane].reading.take()
         else { return }
-        let (batch, now) = (EventBatch(events, chargedTo: hub.queue), timers.monotonic)
+        let batch = EventBatch(events, chargedTo: hub.queue)
+        let now = timers.monotonic
         let isCompacted = rest == nil && next == query.cursor?.revision ?? query.from
         group.cursor = rest
         if query.cursor == nil { group.held = (0, [:]) }
@@ -205,7 +208,8 @@ final class WatchCatchUp: ReplicaComponent {
         let bytes = events.reduce(0) { $0 + $1.event.encodedBytes(withPrevious: watcher.options.wantsPrevious) }
         let maxBytes = context.configuration.maxWatchRevisionBytes
         if watcher.heldBytes == 0, !watcher.stream.acceptsEvents { return enqueue(watcher) }
-        let (selection, total) = (watcher.options.selection, watcher.heldBytes + bytes)
+        let selection = watcher.options.selection
+        let total = watcher.heldBytes + bytes
         group.held.bytes -= group.held.bySelection.removeValue(forKey: selection) ?? 0
         // As after a compaction, the client reads the current state and watches from there.
         if total > maxBytes { return hub.end(watcher, compacted: revision + 1) }

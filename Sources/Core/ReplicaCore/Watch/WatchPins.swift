@@ -11,7 +11,9 @@ struct WatchPins {
         var usedAt: MonotonicTime
 
         fileprivate init(_ revision: Int64, at now: MonotonicTime) {
-            (self.revision, createdAt, usedAt) = (revision, now, now)
+            self.revision = revision
+            createdAt = now
+            usedAt = now
         }
     }
 

@@ -78,7 +78,8 @@ final class WatchQueue: ReplicaComponent {
         if isPaused { return }
         isPaused = true
         timers.schedule(after: Self.pauseNanoseconds) { [self] in
-            (isPaused, slice) = (false, (timers.monotonic, 0))
+            slice = (timers.monotonic, 0)
+            isPaused = false
             runAfterUpdate()
         }
     }

@@ -18,7 +18,8 @@ struct LogQuota: Sendable {
         var room = roomBytes - unappliedBytes
         var largest: Int?
         for slot in payloads.indices {
-            let (size, kind) = (payloads[slot].size, payloads[slot].kind)
+            let size = payloads[slot].size
+            let kind = payloads[slot].kind
             if size > room { payloads[slot] = AlarmRejection.entry(for: payloads[slot], under: [.noSpace]) }
             if payloads[slot].kind == kind { room -= size } else { largest = max(largest ?? 0, size) }
         }

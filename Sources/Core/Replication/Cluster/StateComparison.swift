@@ -84,9 +84,11 @@ package struct StateComparison: Sendable {
         let offset = peers.firstIndex { $0.id == member } ?? peers.count
         if offset == peers.count { peers.append(Peer(id: member)) }
         let hasChanged = peers[offset].status != report.status
-        (peers[offset].status, peers[offset].lastReportTime) = (report.status, now)
+        peers[offset].status = report.status
+        peers[offset].lastReportTime = now
         if peers[offset].incarnation != report.incarnation { peers[offset].history = DigestHistory() }
-        (peers[offset].isChecked, peers[offset].incarnation) = (report.isChecked, report.incarnation)
+        peers[offset].isChecked = report.isChecked
+        peers[offset].incarnation = report.incarnation
         peers[offset].history.merge(report.digests)
         return hasChanged ? .peerStatus(member, report.status) : nil
     }
@@ -190,7 +192,8 @@ package struct StateComparison: Sendable {
                 difference.lastEqual = mine.position.index
                 break
             }
-            (difference.firstDiffering, difference.parts) = (mine.position.index, mine.differences(from: theirs))
+            difference.firstDiffering = mine.position.index
+            difference.parts = mine.differences(from: theirs)
         }
         return difference
     }

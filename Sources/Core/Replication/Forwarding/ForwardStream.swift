@@ -51,7 +51,8 @@ struct ForwardStream: Sendable {
 
     /// Whether a leader that last accepted `last` from a sender may accept `number` from it.
     static func mayFollow(_ number: UInt64, _ last: UInt64) -> Bool {
-        let (incarnation, lastIncarnation) = (number >> countBits, last >> countBits)
+        let incarnation = number >> countBits
+        let lastIncarnation = last >> countBits
         return incarnation == lastIncarnation ? number == last &+ 1 : incarnation > lastIncarnation && number & maxCount == 1
     }
 

@@ -79,7 +79,8 @@ package struct LogCompactionPolicy: Sendable {
 
     /// Records that a snapshot has replaced the state, and that the log now starts after `index`.
     mutating func snapshotInstalled(_ index: Index) {
-        (compactedIndex, durable) = (index, max(durable, index))
+        compactedIndex = index
+        durable = max(durable, index)
         sizes.reset(at: index)
         pin = CompactionPin()
     }

@@ -62,6 +62,8 @@ struct LogSizes: Sendable {
 
     /// Restarts with an empty log after `index`.
     mutating func reset(at index: Index) {
-        (total, compactedBytes, marks) = (0, 0, [(index, 0)])
+        total = 0
+        compactedBytes = 0
+        marks = [(index, 0)]
     }
 }

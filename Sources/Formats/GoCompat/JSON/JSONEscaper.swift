@@ -35,9 +35,9 @@ package enum JSONEscaper {
     private static func isPlain(block: UnsafeBufferPointer<UInt8>) -> Bool {
         var found: UInt8 = 0
         for byte in block {
-            let (quote, bracket, backslash) = (
-                (byte | 4) ^ UInt8(ascii: "&"), (byte | 2) ^ UInt8(ascii: ">"), byte ^ UInt8(ascii: "\\")
-            )
+            let quote = (byte | 4) ^ UInt8(ascii: "&")
+            let bracket = (byte | 2) ^ UInt8(ascii: ">")
+            let backslash = byte ^ UInt8(ascii: "\\")
             found |= byte | (byte &- 0x20)
             found |= (quote &- 1) | (bracket &- 1) | (backslash &- 1)
         }
@@ -95,8 +95,10 @@ package enum JSONEscaper {
         default:
             withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 6) { buffer in
                 buffer.initialize(repeating: UInt8(ascii: "0"))
-                (buffer[0], buffer[1]) = (UInt8(ascii: "\\"), UInt8(ascii: "u"))
-                (buffer[4], buffer[5]) = (Hex.digit(byte >> 4), Hex.digit(byte & 0xf))
+                buffer[0] = UInt8(ascii: "\\")
+                buffer[1] = UInt8(ascii: "u")
+                buffer[4] = Hex.digit(byte >> 4)
+                buffer[5] = Hex.digit(byte & 0xf)
                 write(UnsafeBufferPointer(rebasing: buffer[..<6]))
             }
             return 1
@@ -116,12 +118,20 @@ private enum UTF8Sequence {
         switch first {
         case 0..<0x80: return 1
         case 0xc2...0xdf: length = 2
-        case 0xe0: (length, second) = (3, 0xa0...0xbf)
-        case 0xed: (length, second) = (3, 0x80...0x9f)
+        case 0xe0:
+            length = 3
+            second = 0xa0...0xbf
+        case 0xed:
+            length = 3
+            second = 0x80...0x9f
         case 0xe1...0xef: length = 3
-        case 0xf0: (length, second) = (4, 0x90...0xbf)
+        case 0xf0:
+            length = 4
+            second = 0x90...0xbf
         case 0xf1...0xf3: length = 4
-        case 0xf4: (length, second) = (4, 0x80...0x8f)
+        case 0xf4:
+            length = 4
+            second = 0x80...0x8f
         default: return 0
         }
         guard text.count - index >= length, second.contains(text[index + 1]) else { return 0 }

@@ -60,7 +60,8 @@ package enum GoFormat {
     /// Formats like Go's `time.Duration`: `0s`, `1.5ms`, `2m3s`, `4h49m25.913009175s`.
     package static func duration(_ duration: Duration) -> String {
         let nanoseconds = Int64(clamping: duration.attoseconds / 1_000_000_000)
-        let (sign, count) = (nanoseconds < 0 ? "-" : "", nanoseconds.magnitude)
+        let sign = nanoseconds < 0 ? "-" : ""
+        let count = nanoseconds.magnitude
         switch count {
         case 0: return "0s"
         case ..<1_000: return "\(sign)\(count)ns"
@@ -80,9 +81,13 @@ package enum GoFormat {
     /// Formats a size in SI units: `25 kB`, `2.1 MB`.
     package static func size(_ bytes: Int64) -> String {
         guard bytes >= 10 else { return "\(max(bytes, 0)) B" }
-        var (unit, value) = (0, Double(bytes))
+        var unit = 0
+        var value = Double(bytes)
         let units = ["B", "kB", "MB", "GB", "TB", "PB", "EB"]
-        while value >= 1000, unit < units.count - 1 { (unit, value) = (unit + 1, value / 1000) }
+        while value >= 1000, unit < units.count - 1 {
+            unit = unit + 1
+            value = value / 1000
+         }
         let tenths = Int((value * 10 + 0.5).rounded(.down))
         // Values of ten or more have no fraction, and ties round to even.
         return tenths < 100

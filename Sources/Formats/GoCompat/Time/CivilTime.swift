@@ -17,8 +17,12 @@ package struct CivilTime: Equatable, Sendable {
         var time = time_t(min(max(unixSeconds, -limit), limit))
         var fields = tm()
         gmtime_r(&time, &fields)
-        (year, month, day) = (Int(fields.tm_year) + 1900, Int(fields.tm_mon) + 1, Int(fields.tm_mday))
-        (hour, minute, second) = (Int(fields.tm_hour), Int(fields.tm_min), Int(fields.tm_sec))
+        year = Int(fields.tm_year) + 1900
+        month = Int(fields.tm_mon) + 1
+        day = Int(fields.tm_mday)
+        hour = Int(fields.tm_hour)
+        minute = Int(fields.tm_min)
+        second = Int(fields.tm_sec)
         weekday = Int(fields.tm_wday)
     }
 

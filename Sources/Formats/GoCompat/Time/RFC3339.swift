@@ -32,7 +32,10 @@ package struct RFC3339: Sendable {
     package func write(_ fraction: Fraction = .shortest, to body: (UnsafeBufferPointer<UInt8>) -> Void) {
         let time = CivilTime(unixSeconds: seconds)
         var (part, partDigits) = fraction == .microseconds ? (nanoseconds / 1000, 6) : (nanoseconds, 9)
-        while fraction == .shortest, partDigits > 0, part % 10 == 0 { (part, partDigits) = (part / 10, partDigits - 1) }
+        while fraction == .shortest, partDigits > 0, part % 10 == 0 {
+            part = part / 10
+            partDigits = partDigits - 1
+         }
         // A year has at most 10 digits and a sign, and the rest 26 bytes. The text is written from its end.
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 40) { buffer in
             var start = buffer.count
@@ -41,10 +44,12 @@ package struct RFC3339: Sendable {
                 buffer[start] = byte
             }
             func prepend(_ separator: Unicode.Scalar?, _ number: Int, digits: Int) {
-                var (rest, missing) = (number.magnitude, digits)
+                var rest = number.magnitude
+                var missing = digits
                 while rest > 0 || missing > 0 {
                     prepend(UInt8(ascii: "0") + UInt8(rest % 10))
-                    (rest, missing) = (rest / 10, missing - 1)
+                    rest = rest / 10
+                    missing = missing - 1
                 }
                 if let separator { prepend(UInt8(ascii: separator)) }
             }
@@ -69,7 +74,9 @@ package struct RFC3339: Sendable {
             let day = number(2, &rest), (1...12).contains(month), (1...31).contains(day)
         else { return nil }
         var fields = tm()
-        (fields.tm_year, fields.tm_mon, fields.tm_mday) = (year - 1900, month - 1, day)
+        fields.tm_year = year - 1900
+        fields.tm_mon = month - 1
+        fields.tm_mday = day
         var seconds = Int128(timegm(&fields))
         var nanoseconds: Int32 = 0
         if let separator = rest.popFirst() {

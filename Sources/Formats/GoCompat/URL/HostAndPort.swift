@@ -39,7 +39,8 @@ package struct HostAndPort: Equatable {
 
     /// Whether the host is an IPv4 or IPv6 address. The latter may have a zone.
     package static func isAddress(_ host: String) -> Bool {
-        let (address, zone) = (String(host.prefix { $0 != "%" }), host.drop { $0 != "%" })
+        let address = String(host.prefix { $0 != "%" })
+        let zone = host.drop { $0 != "%" }
         guard zone != "%", zone.utf8.dropFirst().allSatisfy(isHostByte) else { return false }
         return bytes(ofAddress: host) != nil || bytes(ofAddress: address)?.count == 16
     }

@@ -26,7 +26,8 @@ package struct DNSResolver: Sendable {
 
     /// The SRV records of a name, never empty. Ordering is left to the caller.
     package func srvRecords(_ name: String) throws(DNSLookupError) -> [SRVRecord] {
-        var (query, server) = (name.lowercased(), "")
+        var query = name.lowercased()
+        var server = ""
         func failure(_ reason: String) -> DNSLookupError { DNSLookupError(name: name, server: server, reason: reason) }
         for _ in 0..<Self.maxAliases {
             let reply = search(query)

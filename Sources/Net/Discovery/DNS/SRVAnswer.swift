@@ -30,7 +30,8 @@ struct SRVAnswer {
 
     private mutating func add(_ record: etclite_dns_record) {
         question = String(cString: record.question).lowercased()
-        let (owner, target) = (String(cString: record.owner).lowercased(), String(cString: record.target).lowercased())
+        let owner = String(cString: record.owner).lowercased()
+        let target = String(cString: record.target).lowercased()
         // The resolver escapes spaces, control characters and the like with a backslash.
         if target.utf8.contains(UInt8(ascii: "\\")) { hasInvalidTarget = true }
         if record.is_alias {

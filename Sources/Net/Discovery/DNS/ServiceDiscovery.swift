@@ -11,7 +11,10 @@ package enum ServiceDiscovery {
         package let port: UInt16
 
         package init(scheme: MemberURL.Scheme, service: String, host: String, port: UInt16) {
-            (self.scheme, self.service, self.host, self.port) = (scheme, service, host, port)
+            self.scheme = scheme
+            self.service = service
+            self.host = host
+            self.port = port
         }
 
         package var url: String { "\(scheme)://\(host):\(port)" }

@@ -85,7 +85,8 @@ package struct GRPCClient: Sendable {
         _ consume: ([UInt8]) async throws -> Bool
     ) async throws {
         try Task.checkCancellation()
-        let (loop, deadline) = (http.eventLoop, deadlines.total.map { NIODeadline.now() + TimeAmount($0) } ?? .distantFuture)
+        let loop = http.eventLoop
+        let deadline = deadlines.total.map { NIODeadline.now() + TimeAmount($0) } ?? .distantFuture
         let begun = loop.flatSubmit {
             connection(to: url, timeout: TimeAmount(deadlines.connect), deadline: deadline).map { connection in
                 let call = GRPCClientCall(url, metadata, messages, halfCloses: halfCloses, maxMessageBytes: maxMessageBytes)
@@ -118,7 +119,8 @@ package struct GRPCClient: Sendable {
     private func connection(to url: HTTPURL, timeout: TimeAmount, deadline: NIODeadline)
         -> EventLoopFuture<NIOLoopBound<GRPCClientConnection>>
     {
-        let (loop, server) = (http.eventLoop, url.with(target: ""))
+        let loop = http.eventLoop
+        let server = url.with(target: "")
         if let idle = idleConnections(to: url).first {
             return loop.makeSucceededFuture(NIOLoopBound(idle, eventLoop: loop))
         }

@@ -51,13 +51,15 @@ package final class GRPCClientCall {
 
     /// Ends the call. The consumer still gets the messages that have arrived.
     func end(_ outcome: Result<Void, any Error>) {
-        (self.outcome, connection) = (outcome, nil)
+        self.outcome = outcome
+        connection = nil
         deliver()
     }
 
     private func deliver() {
         guard let reader = reader.take() else { return }
-        var (rest, messages) = (received, [[UInt8]]())
+        var rest = received
+        var messages = [[UInt8]]()
         while let (flag, length) = rest.readMultipleIntegers(as: (UInt8, UInt32).self) {
             let isValid = flag == 0 && length <= maxMessageBytes
             if !isValid, messages.isEmpty { return reader.fail(GRPCClient.Failure.invalidResponse) }

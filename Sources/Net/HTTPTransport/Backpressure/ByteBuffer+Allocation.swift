@@ -5,7 +5,9 @@ extension ByteBuffer {
     ///
     /// Capacities are powers of two. The unwritten tail is counted unless the buffer is so large that it has new pages.
     package var allocatedBytes: Int {
-        let (storage, largeBytes, overheadBytes) = (storageCapacity, 4 << 20, 128)
+        let storage = storageCapacity
+        let largeBytes = 4 << 20
+        let overheadBytes = 128
         if storage == 0 { return 0 }
         return (storage > largeBytes && capacity == storage ? max(writerIndex, largeBytes) : storage) + overheadBytes
     }

@@ -74,7 +74,8 @@ package final class MemoryAccount: MemoryHolder {
             guard let resume else { return false }
             assert(use.kind == .buffers, "only buffers drain")
             lastWait += 1
-            let (account, number) = (NIOLoopBound(self, eventLoop: connection.loop), lastWait)
+            let account = NIOLoopBound(self, eventLoop: connection.loop)
+            let number = lastWait
             let claim = MemoryLedger.Claim(self, bytes: more) { account.eventLoop.execute { account.value.endWait(number) } }
             waits.append((use, number, claim, resume))
             ledger.enqueue(claim)
@@ -112,7 +113,8 @@ package final class MemoryAccount: MemoryHolder {
     /// - Parameter owner: Retained for as long.
     package func share(_ buffer: ByteBuffer, of owner: AnyObject? = nil) -> OutputPiece? {
         // The start of the buffer, not of its unsent part. No other buffer can have this address while this one is retained.
-        let (address, caller) = (buffer.withVeryUnsafeBytes { UInt(bitPattern: $0.baseAddress) }, client.caller)
+        let address = buffer.withVeryUnsafeBytes { UInt(bitPattern: $0.baseAddress) }
+        let caller = client.caller
         let isKept = budget.withLedger {
             !$0.addHold(1, at: address, bytes: buffer.allocatedBytes, to: self, of: caller) || isTolerated(.output, by: $0)
         }
@@ -182,5 +184,8 @@ package struct OutputPiece {
     /// Set by `MemoryAccount.share`. The transport keeps it until the bytes are sent, instead of charging them.
     package let hold: Hold?
 
-    package init(_ bytes: ByteBuffer, _ hold: Hold? = nil) { (self.bytes, self.hold) = (bytes, hold) }
+    package init(_ bytes: ByteBuffer, _ hold: Hold? = nil) {
+        self.bytes = bytes
+        self.hold = hold
+     }
 }

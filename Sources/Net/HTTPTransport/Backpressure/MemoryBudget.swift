@@ -87,7 +87,8 @@ package final class ConnectionMemory {
     private var unidentified: (client: MemoryLedger.Client, hasUsers: Bool)?
 
     package init(_ budget: MemoryBudget, of channel: any Channel, commonName: [UInt8] = []) {
-        (self.budget, self.commonName) = (budget, commonName)
+        self.budget = budget
+        self.commonName = commonName
         loop = channel.eventLoop
         address = ClientAddress.text(channel.remoteAddress)
         allowance = budget.allowance

@@ -59,7 +59,9 @@ final class MemoryLedger {
         fileprivate var oldestClaim: Claim? { claims.values.compactMap(\.first).min { $0.number < $1.number } }
 
         fileprivate init(_ caller: Caller, connection: ObjectIdentifier, allowance: Int) {
-            (self.caller, self.connection, self.allowance) = (caller, connection, allowance)
+            self.caller = caller
+            self.connection = connection
+            self.allowance = allowance
         }
     }
 
@@ -74,7 +76,9 @@ final class MemoryLedger {
         fileprivate var magnitude: Int { (bytes.bitWidth - bytes.leadingZeroBitCount) / 2 }
 
         init(_ holder: MemoryHolder, bytes: Int, wake: @escaping @Sendable () -> Void) {
-            (self.holder, self.bytes, self.wake) = (holder, bytes, wake)
+            self.holder = holder
+            self.bytes = bytes
+            self.wake = wake
         }
     }
 
@@ -96,7 +100,10 @@ final class MemoryLedger {
     private var shared: [UInt: (holds: Int, bytes: Int)] = [:]
     private var lastNumber = 0
 
-    init(maxBytes: Int, baseBytes: Int) { (self.maxBytes, self.baseBytes) = (maxBytes, baseBytes) }
+    init(maxBytes: Int, baseBytes: Int) {
+        self.maxBytes = maxBytes
+        self.baseBytes = baseBytes
+     }
 
     func addClient(of name: Caller.Name, on connection: ObjectIdentifier, allowance: Int) -> Client {
         let caller = callers[name] ?? Caller(name)
@@ -172,7 +179,8 @@ final class MemoryLedger {
     /// Whether the holder may keep what has been added to it without admission. The limit is above that of `admit`, so that
     /// admitted calls alone never reach it.
     func tolerates(_ kind: Kind, of holder: MemoryHolder) -> Bool {
-        let (client, caller) = (holder.client, holder.client.caller)
+        let client = holder.client
+        let caller = holder.client.caller
         if client.bytes[kind.rawValue] + (kind == .buffers ? holder.sharedBytes : 0) <= 3 * client.allowance { return true }
         func capacity(of bytes: Int) -> Int { kind == .buffers ? bytes : bytes / 4 * 3 }
         let isOverrun = usage[kind] > capacity(of: caller.isAnonymous ? maxBytes : poolBytes(of: caller)) / 4 * 5
@@ -181,7 +189,8 @@ final class MemoryLedger {
     }
 
     private func fits(_ bytes: Int, _ kind: Kind, _ holder: MemoryHolder) -> Bool {
-        let (client, caller) = (holder.client, holder.client.caller)
+        let client = holder.client
+        let caller = holder.client.caller
         if client.bytes[kind.rawValue] + bytes <= client.allowance { return true }
         let isFavored = caller === favoredCaller && caller.usage.buffers <= holder.buffers
         // Watches leave room for calls, and lists for small responses.

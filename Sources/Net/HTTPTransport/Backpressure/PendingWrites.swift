@@ -54,7 +54,8 @@ struct PendingWrites {
         let sent = writtenBytes - unsent
         if unsentBytes == 0 || sent > sentBytes { lastProgress = second }
         account.recordTransfer(max(0, sent - sentBytes))
-        (unsentBytes, sentBytes) = (unsent, max(sent, sentBytes))
+        unsentBytes = unsent
+        sentBytes = max(sent, sentBytes)
         var count = 0
         for write in writes {
             guard write.end <= sent else { break }

@@ -18,7 +18,8 @@ extension HTTPClient {
         options: (ClientBootstrap) -> ClientBootstrap,
         initialize: @escaping @Sendable (any Channel) throws -> Void
     ) -> EventLoopFuture<any Channel> {
-        let (tls, deadline) = (tls, NIODeadline.now() + timeout)
+        let tls = tls
+        let deadline = NIODeadline.now() + timeout
         let handshakeDone = url.isEncrypted ? eventLoop.makePromise(of: Void.self) : nil
         let bootstrap = options(ClientBootstrap(group: eventLoop).connectTimeout(timeout)).channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
@@ -59,7 +60,8 @@ private final class TLSHandshakeWaiter: ChannelInboundHandler {
     }
 
     func channelActive(context: ChannelHandlerContext) {
-        let (handshakeDone, channel) = (handshakeDone, context.channel)
+        let handshakeDone = handshakeDone
+        let channel = context.channel
         timer = context.eventLoop.scheduleTask(deadline: deadline) {
             handshakeDone.fail(ChannelError.connectTimeout(.zero))
             channel.close(promise: nil)

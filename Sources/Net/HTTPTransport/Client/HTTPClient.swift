@@ -97,7 +97,9 @@ package struct HTTPClient: Sendable {
             .channelOption(.tcpOption(.init(rawValue: TCP_KEEPINTVL)), value: 10)
             .channelOption(.tcpOption(.init(rawValue: TCP_KEEPCNT)), value: 3)
         if let localAddress { bootstrap = bootstrap.bind(to: localAddress) }
-        let (url, tls, serverName) = (request.url, tls, serverName ?? request.url.serverName)
+        let url = request.url
+        let tls = tls
+        let serverName = serverName ?? request.url.serverName
         @Sendable func initialize(_ channel: any Channel) -> EventLoopFuture<AsyncChannel> {
             channel.eventLoop.makeCompletedFuture {
                 if let target = url.tunnelTarget {

@@ -69,11 +69,13 @@ package struct HTTPURL: Equatable, Sendable {
                 throw .malformedURL(proxy.text, reason: "an https URL requires an http proxy, not an https proxy")
             }
             var copy = self
-            (copy.tunnelTarget, copy.address) = (address, proxy.address)
+            copy.tunnelTarget = address
+            copy.address = proxy.address
             return copy
         }
         var copy = with(target: "\(scheme)://\(hostHeader)\(target)")
-        (copy.address, copy.isEncrypted) = (proxy.address, proxy.isEncrypted)
+        copy.address = proxy.address
+        copy.isEncrypted = proxy.isEncrypted
         return copy
     }
 

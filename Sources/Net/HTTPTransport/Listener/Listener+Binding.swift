@@ -26,7 +26,8 @@ extension Listener {
     }
 
     private func bootstrap(_ security: PortSecurity) -> ServerBootstrap {
-        let (listener, group) = (NIOLoopBound(self, eventLoop: loop), group)
+        let listener = NIOLoopBound(self, eventLoop: loop)
+        let group = group
         return ServerBootstrap(group: loop, childGroup: group?.loops ?? loop)
             .serverChannelOption(.backlog, value: 4096)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)

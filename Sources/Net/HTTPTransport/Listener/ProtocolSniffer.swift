@@ -29,7 +29,10 @@ package struct AcceptedSocket {
     package fileprivate(set) var allowEviction: (any EvictableConnection) -> Void = { _ in }
 
     package init(isEncrypted: Bool, commonName: [UInt8], listener: Listener? = nil, close: @escaping () -> Void) {
-        (self.isEncrypted, self.commonName, self.listener, self.close) = (isEncrypted, commonName, listener, close)
+        self.isEncrypted = isEncrypted
+        self.commonName = commonName
+        self.listener = listener
+        self.close = close
     }
 }
 

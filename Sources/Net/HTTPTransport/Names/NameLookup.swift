@@ -64,7 +64,8 @@ package enum NameLookup: Hashable, Sendable {
 
     private static func hostsFile() -> [(address: String, names: [String])] {
         guard let file = fopen("/etc/hosts", "re") else { return [] }
-        var (line, capacity) = (UnsafeMutablePointer<CChar>?.none, 0)
+        var line = UnsafeMutablePointer<CChar>?.none
+        var capacity = 0
         defer {
             free(line)
             fclose(file)

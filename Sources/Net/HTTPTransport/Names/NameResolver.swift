@@ -46,7 +46,8 @@ package final class NameResolver: Sendable {
 
     /// - Returns: A future that never fails. The answer is empty if the lookup fails and there is no earlier one.
     func answer(_ lookup: NameLookup, for host: String = "", on loop: any EventLoop) -> EventLoopFuture<[String]> {
-        let (promise, start) = (loop.makePromise(of: [String].self), NIODeadline.now())
+        let promise = loop.makePromise(of: [String].self)
+        let start = NIODeadline.now()
         let (last, isWaiting) = state.withLock { state -> ([String], Bool) in
             let kept = state.answers[lookup]
             let last = kept?.answer ?? []

@@ -15,7 +15,10 @@ struct TLSHandshakeTracker<Connection: ConnectionListElement> {
             suppressedCount += 1
             return nil
         }
-        defer { (lastReportSecond, suppressedCount) = (second, 0) }
+        defer {
+            lastReportSecond = second
+            suppressedCount = 0
+         }
         return suppressedCount
     }
 }

@@ -39,7 +39,8 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
 
     /// The first byte of a TLS connection: the record type of a handshake (RFC 8446 §5.1). No HTTP request begins with it.
     private static let handshakeByte: UInt8 = 22
-    private static let (recordHeaderBytes, maxRecordBytes) = (5, 16 << 10)
+    private static let recordHeaderBytes = 5
+    private static let maxRecordBytes = 16 << 10
     /// Applies only while other handshakes wait. They get their turn within the 5 s that clients commonly allow.
     private static let maxStalledSeconds = 3
 
@@ -54,7 +55,8 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
 
     func handlerRemoved(context: ChannelHandlerContext) {
         listener.remove(self)
-        (self.context, permit) = (nil, nil)
+        self.context = nil
+        permit = nil
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {

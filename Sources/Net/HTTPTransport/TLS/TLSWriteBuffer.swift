@@ -99,7 +99,8 @@ final class TLSWriteBuffer: ChannelDuplexHandler {
 
     private func failQueuedWrites() {
         let dropped = queue.removeAll()
-        (flushedCount, queuedBytes) = (0, 0)
+        flushedCount = 0
+        queuedBytes = 0
         for entry in dropped { entry.promise?.fail(ChannelError.ioOnClosedChannel) }
     }
 }

@@ -110,7 +110,8 @@ final class SnapshotReceiver {
         guard case .chunks = phase, maySenderResume, member == self.member, header == self.header else { return false }
         // This side may not have noticed yet that the old connection is broken.
         let old = connection
-        (connection, interruption) = (new, nil)
+        connection = new
+        interruption = nil
         old?.close()
         new.continueSnapshot(with: self)
         new.send(Frame.wrap(SnapshotReply.acceptance(from: receivedBytes)))
@@ -204,7 +205,8 @@ final class SnapshotReceiver {
     func connectionEnded(_ ended: AcceptedConnection, _ reason: String) {
         guard ended === connection else { return }
         if case .chunks = phase, maySenderResume {
-            (connection, interruption) = (nil, (reason, 0))
+            connection = nil
+            interruption = (reason, 0)
             return
         }
         switch phase {

@@ -113,7 +113,9 @@ final class SnapshotSender: DialedConnectionOwner {
         }
         if canPeerResume { links.logEvent(.snapshotResumed(member, header.position, offset: mark.offset)) }
         marks.removeAll { $0.offset > mark.offset }
-        (phase, sent, canPeerResume) = (.streaming(connection), mark, true)
+        phase = .streaming(connection)
+        sent = mark
+        canPeerResume = true
         ping(connection)
         pump()
     }
@@ -134,7 +136,9 @@ final class SnapshotSender: DialedConnectionOwner {
             return connection.flush()
         }
         isReading = true
-        let (source, start, count) = (source, sent, Int(min(UInt64(links.limits.maxChunkBytes), source.size - sent.offset)))
+        let start = sent
+        let count = Int(min(UInt64(links.limits.maxChunkBytes), source.size - sent.offset))
+        let source = source
         BackgroundPool.member.run(on: links.loop) { () throws -> (frame: ByteBuffer, end: Mark) in
             let bytes = try source.read(start.offset, count)
             var end = start
@@ -187,7 +191,8 @@ final class SnapshotSender: DialedConnectionOwner {
     private func interrupt(_ reason: String) {
         guard canPeerResume, interruption?.seconds ?? 0 < links.limits.transferResumeSeconds else { return end(.failed(reason)) }
         let broken = connection
-        (phase, interruption) = (.disconnected, interruption ?? (sent.offset, 0))
+        phase = .disconnected
+        interruption = interruption ?? (sent.offset, 0)
         broken?.abandon()
     }
 

@@ -165,8 +165,10 @@ final class GatewaySide: ChannelInboundHandler {
 
     /// Starts forwarding in both directions.
     func join(_ other: GatewaySide) {
-        (self.other, other.other) = (other, self)
-        (isJoined, other.isJoined) = (true, true)
+        self.other = other
+        other.other = self
+        isJoined = true
+        other.isJoined = true
         if earlyBytes.readableBytes > 0 { other.forward(earlyBytes, from: self) } else { read() }
         earlyBytes = ByteBuffer()
         if isInputClosed { other.closeOutput() }

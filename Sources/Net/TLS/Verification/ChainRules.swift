@@ -23,7 +23,8 @@ package struct ChainRules {
     ]
 
     package init(purpose: ChainVerifier.Purpose, revocations: RevocationList?) {
-        (self.purpose, self.revocations) = (purpose, revocations)
+        self.purpose = purpose
+        self.revocations = revocations
     }
 
     /// - Parameter path: Starts with the leaf and ends with the anchor.
@@ -74,7 +75,8 @@ package struct ChainRules {
     private func checkNames(of issued: ArraySlice<ParsedCertificate>, below issuer: ParsedCertificate) throws {
         guard let constraints = try NameRules(of: issuer) else { return }
         let constraintBytes = issuer.extensions[oid: .X509ExtensionID.nameConstraints]?.value.count ?? 0
-        var (comparisons, bytes) = (0, 0)
+        var comparisons = 0
+        var bytes = 0
         for certificate in issued {
             let names = certificate.alternativeNames
             let nameBytes = certificate.extensions[oid: .X509ExtensionID.subjectAlternativeName]?.value.count ?? 0

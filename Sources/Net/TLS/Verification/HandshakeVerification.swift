@@ -25,7 +25,10 @@ final class HandshakeVerification: ChannelInboundHandler, RemovableChannelHandle
         _ verifier: ChainVerifier, for purpose: ChainVerifier.Purpose, on pool: BackgroundPool, permits: FairSemaphore,
         nameRejection: @escaping (NIOSSLCertificate) -> String?
     ) {
-        (self.verifier, self.purpose, self.pool, self.nameRejection) = (verifier, purpose, pool, nameRejection)
+        self.verifier = verifier
+        self.purpose = purpose
+        self.pool = pool
+        self.nameRejection = nameRejection
         gate = HandshakeGate(permits)
     }
 
@@ -54,7 +57,8 @@ final class HandshakeVerification: ChannelInboundHandler, RemovableChannelHandle
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
-        (self.context, gate.permit) = (nil, nil)
+        self.context = nil
+        gate.permit = nil
         if let cancel = cancelVerification.take() { cancel() }
     }
 
@@ -97,7 +101,8 @@ private final class HandshakeGate: ChannelDuplexHandler, RemovableChannelHandler
     private var context: ChannelHandlerContext?
     private var bytesUntilPermit = 12 << 10
     private var held: [NIOAny] = []
-    private var (isInputClosed, isReadDeferred) = (false, false)
+    private var isInputClosed = false
+    private var isReadDeferred = false
 
     init(_ permits: FairSemaphore) { self.permits = permits }
 

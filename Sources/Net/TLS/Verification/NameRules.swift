@@ -47,7 +47,8 @@ struct NameRules {
             let differences = zip(address.bytes, range.bytes).map { $0 ^ $1 }
             return zip(differences, range.bytes.suffix(count)).allSatisfy { $0 & $1 == 0 } ? .inside : .outside
         case (.rfc822Name(let mailbox), .rfc822Name(let constraint)):
-            let (parts, wanted) = (mailbox.split(separator: "@"), constraint.split(separator: "@"))
+            let parts = mailbox.split(separator: "@")
+            let wanted = constraint.split(separator: "@")
             guard parts.count == 2, !mailbox.contains(where: { "\"\\".contains($0) }) else { return .uncertain }
             guard wanted.count == 2 else { return match(host: parts[1], constraint) }
             return parts[0] == wanted[0] && parts[1].lowercased() == wanted[1].lowercased() ? .inside : .outside

@@ -67,7 +67,8 @@ package final class AccessGate {
     }
 
     private func check(_ caller: Caller, _ rule: AccessRule, then: @escaping (Rejection?) -> Void) {
-        (caller.identity, caller.v2Identity) = (nil, nil)
+        caller.identity = nil
+        caller.v2Identity = nil
         if stillAllows(nil, rule) { return then(nil) }
         switch rule {
         // Closed keys stay closed regardless of credentials.

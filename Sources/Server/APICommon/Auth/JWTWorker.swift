@@ -21,7 +21,9 @@ package final class JWTWorker {
     private static let maxCachedTokens = 4096
 
     package init(_ provider: JWTProvider, loop: any EventLoop, permits: FairSemaphore) {
-        (self.provider, self.loop, self.permits) = (provider, loop, permits)
+        self.provider = provider
+        self.loop = loop
+        self.permits = permits
         waiting = SharedChecks(permits, loop: loop)
     }
 

@@ -11,7 +11,9 @@ package struct PasswordHasher {
     private static let backoffFactor: Int64 = 3
 
     package init(loop: any EventLoop, shared: SharedClientState = SharedClientState(), format: PasswordHash = PasswordHash()) {
-        (self.loop, self.shared, self.format) = (loop, shared, format)
+        self.loop = loop
+        self.shared = shared
+        self.format = format
     }
 
     /// - Parameter permit: One of `shared.passwords`.

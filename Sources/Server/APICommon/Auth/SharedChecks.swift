@@ -9,7 +9,10 @@ final class SharedChecks<Credentials: Hashable, Verdict> {
     private var waiters: [Credentials: [Int: (Verdict) -> Void]] = [:]
     private var lastNumber = 0
 
-    init(_ semaphore: FairSemaphore, loop: any EventLoop) { (self.semaphore, self.loop) = (semaphore, loop) }
+    init(_ semaphore: FairSemaphore, loop: any EventLoop) {
+        self.semaphore = semaphore
+        self.loop = loop
+     }
 
     /// - Parameters:
     ///   - check: Must lead to a call of `complete` in a later tick, and keep the permit until then.

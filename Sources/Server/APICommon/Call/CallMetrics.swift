@@ -34,10 +34,12 @@ package struct CallCounts: Sendable {
     ]
 
     init(method path: String, isStream: Bool, recordsLatency: Bool) {
-        (self.path, self.isStream) = (path, isStream)
+        self.path = path
+        self.isStream = isStream
         durations = recordsLatency ? .grpcCall : nil
         let parts = path.split(separator: "/")
-        let (service, method) = (parts.first ?? "", String(parts.last ?? ""))
+        let service = parts.first ?? ""
+        let method = String(parts.last ?? "")
         let kind = !isStream ? "unary" : Self.bidiStreams.contains(path) ? "bidi_stream" : "server_stream"
         labels = "grpc_method=\"\(method)\",grpc_service=\"\(service)\",grpc_type=\"\(kind)\""
         let authType = method.hasPrefix("Auth") ? method : "Auth" + method

@@ -120,7 +120,8 @@ package final class Caller {
     /// - Returns: Nil unless the call is slow or may become so.
     private func end(_ error: V3Error?) -> RequestReport? {
         guard let metrics = metrics.take() else { return nil }
-        let (now, log) = (WallClock.monotonic, metrics.shared.slowRequests)
+        let now = WallClock.monotonic
+        let log = metrics.shared.slowRequests
         metrics.end(error?.code ?? .ok, trace, at: now)
         // Of the streams, only a range is a request that can be slow.
         guard !metrics.counts.isStream || trace.operation != nil,
@@ -190,7 +191,8 @@ package final class Caller {
 
     /// Cancels the call when the client of `exchange` disconnects.
     package func follow(_ exchange: HTTPExchange) {
-        (self.exchange, account) = (exchange, exchange.account)
+        account = exchange.account
+        self.exchange = exchange
         exchange.onClose { self.cancel() }
     }
 
@@ -227,14 +229,20 @@ package final class Caller {
     package func endWait(_ number: Int?) { if let number { _ = waits.removeValue(forKey: number) } }
 
     /// Drops the cancellation handlers and the account once the call has its response.
-    package func clearCancelHandlers() { (cancelHandler, undoOnCancel, account) = (nil, nil, nil) }
+    package func clearCancelHandlers() {
+        cancelHandler = nil
+        undoOnCancel = nil
+        account = nil
+     }
 
     package func cancel() {
         slot = nil
         if isCancelled { return }
         isCancelled = true
         recordEnd(V3Error.cancelled)
-        let (handler, undo, withdrawals) = (cancelHandler, undoOnCancel, waits)
+        let handler = cancelHandler
+        let undo = undoOnCancel
+        let withdrawals = waits
         clearCancelHandlers()
         waits = [:]
         for withdraw in withdrawals.values { withdraw() }

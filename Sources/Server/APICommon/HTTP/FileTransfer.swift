@@ -49,7 +49,8 @@ package final class FileTransfer {
             exchange.endStream()
             return finish()
         }
-        let (source, offset) = (source, sentBytes)
+        let source = source
+        let offset = sentBytes
         let length = Int(min(UInt64(Self.chunkBytes), source.size - sentBytes))
         BackgroundPool.member.run(on: exchange.eventLoop) {
             ByteBuffer(bytes: try source.read(offset, length))

@@ -20,7 +20,8 @@ package final class SharedResult<Value> {
 
     private func run(_ compute: @escaping Computation, schedule: @escaping (@escaping () -> Void) -> Void) {
         let completions = waiting
-        (waiting, isRunning) = ([], !completions.isEmpty)
+        waiting = []
+        isRunning = !completions.isEmpty
         guard isRunning else { return }
         compute { value in
             for completion in completions { schedule { completion(value) } }

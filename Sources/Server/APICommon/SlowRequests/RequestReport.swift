@@ -17,7 +17,8 @@ package final class RequestReport {
         var keysReturned: Int?
 
         package init(request: String = "", responseBytes: Int = 0) {
-            (self.request, self.responseBytes) = (request, responseBytes)
+            self.request = request
+            self.responseBytes = responseBytes
         }
     }
 
@@ -40,7 +41,12 @@ package final class RequestReport {
         method: String, _ trace: RequestTrace, ready: MonotonicTime, address: [UInt8], user: AuthName?,
         log: SlowRequestLog
     ) {
-        (self.method, self.trace, self.ready, self.address, userName, self.log) = (method, trace, ready, address, user, log)
+        self.method = method
+        self.trace = trace
+        self.ready = ready
+        self.address = address
+        userName = user
+        self.log = log
     }
 
     var remote: String { String(decoding: address, as: UTF8.self) }
@@ -58,7 +64,9 @@ package final class RequestReport {
             new.request = RequestText(operation).text
             count(operation, into: &new)
         }
-        (summary, response, trace.operation) = (new, nil, nil)
+        summary = new
+        response = nil
+        trace.operation = nil
         return new
     }
 

@@ -45,7 +45,8 @@ package final class SlowRequestLog {
 
     /// Logs a request whose response has now been sent, if it was slow.
     package func finish(_ report: RequestReport) {
-        let (trace, end) = (report.trace, WallClock.monotonic)
+        let trace = report.trace
+        let end = WallClock.monotonic
         let took = trace.applyDuration(ready: report.ready)
         let isSlowApply = took > thresholds.applyNanoseconds
         let isSlowCall = end - trace.start > thresholds.unaryNanoseconds || trace.responseBytes > thresholds.responseBytes

@@ -38,7 +38,8 @@ package final class LoopTurns: NIOEventLoopMetricsDelegate {
         guard let last = reading.currentValue, info.endTime - last.time >= Self.resolution else { return }
         let cpuTime = WallClock.threadCPUTime
         record(cpuTime - last.cpuTime, of: last.loop, at: info.endTime)
-        (last.time, last.cpuTime) = (info.endTime, cpuTime)
+        last.time = info.endTime
+        last.cpuTime = cpuTime
     }
 
     func record(_ nanoseconds: Int64, of loop: String, at now: NIODeadline) {

@@ -84,7 +84,10 @@ final class PrometheusHandler {
             own.rejectedConnections = listener.rejectedConnectionsTotal
             own.rejectedHandshakes = listener.rejectedHandshakesTotal
         }
-        if let server = grpc?.server { (own.receivedBytes, own.sentBytes) = (server.receivedBytes, server.sentBytes) }
+        if let server = grpc?.server {
+            own.receivedBytes = server.receivedBytes
+            own.sentBytes = server.sentBytes
+         }
         return own
     }
 

@@ -44,7 +44,8 @@ final class ReadinessHandler {
 
         func adding(_ other: Outcomes) -> Outcomes {
             var sum = lastRun < other.lastRun ? other : self
-            (sum.successes, sum.failures) = (successes &+ other.successes, failures &+ other.failures)
+            sum.successes = successes &+ other.successes
+            sum.failures = failures &+ other.failures
             return sum
         }
     }
@@ -71,7 +72,8 @@ final class ReadinessHandler {
     private func record(_ probe: Probe, hasPassed: Bool) {
         var counts = outcomes[probe] ?? Outcomes()
         if hasPassed { counts.successes &+= 1 } else { counts.failures &+= 1 }
-        (counts.isPassing, counts.lastRun) = (hasPassed, .now())
+        counts.isPassing = hasPassed
+        counts.lastRun = .now()
         outcomes[probe] = counts
     }
 

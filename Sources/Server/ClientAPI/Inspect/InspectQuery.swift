@@ -45,7 +45,8 @@ struct InspectQuery: Sendable {
     private func respond(to request: Inspect.Request, _ visibility: KeyVisibility, _ files: Inspection) throws(HistoryError)
         -> (any Encodable)?
     {
-        let (keys, filter) = (visibility.keysToScan, visibility.filter)
+        let keys = visibility.keysToScan
+        let filter = visibility.filter
         let limit = PageLimit(items: min(request.limit ?? .max, Self.maxItems), bytes: Self.maxBytes)
         let deadline = WallClock.monotonic + Self.pageNanoseconds
         switch query {
@@ -73,7 +74,8 @@ struct InspectQuery: Sendable {
             let prefix = keys.subtree ?? Array(request.key ?? Data())
             guard prefix.count <= Self.maxPrefixBytes else { return nil }
             var usage = PrefixUsage(prefix: prefix, depth: request.depth ?? 1)
-            var (next, count): ([UInt8]?, Int) = (nil, 0)
+            var next: [UInt8]? = nil
+            var count: Int = 0
             let cursor = request.cursor.map { visibility.withoutHiddenName(Array($0)) }
             // The page ends only at a visible key, because the client receives it as the cursor.
             try files.visitKeySizes(of: keys, after: cursor) { key, valueBytes in

@@ -10,7 +10,9 @@ struct KeyVisibility: Sendable {
     private let user: AuthName?
 
     init(_ keys: KeySelection, to user: AuthName?, in access: AuthStores) {
-        (self.keys, self.user, self.access) = (keys, user, access)
+        self.keys = keys
+        self.user = user
+        self.access = access
     }
 
     /// Nil if the caller may see all selected keys. That depends on permissions only, so it reveals nothing about existing keys.

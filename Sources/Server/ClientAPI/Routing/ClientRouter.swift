@@ -75,7 +75,8 @@ package final class ClientRouter: HTTPResponder {
     /// - Parameter compacts: Whether this router runs the automatic compaction, as one of each member must.
     package func startServing(_ replica: any ReplicaBackend, compacts: Bool = true) {
         attach(replica)
-        (health.isReady, health.isHealing) = (true, false)
+        health.isReady = true
+        health.isHealing = false
         let hasher = PasswordHasher(loop: loop, shared: shared, format: PasswordHash(cost: configuration.bcryptCost))
         let accessPolicy = configuration.accessPolicy
         let services = V3Services(

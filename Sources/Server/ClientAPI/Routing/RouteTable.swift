@@ -16,12 +16,17 @@ package enum RouteTable {
         let route: @Sendable (ArraySlice<UInt8>) -> Route
 
         fileprivate init(_ path: String, _ route: Route, in api: API? = nil) {
-            (self.path, hasChildren, self.api) = (Array(path.utf8), false, api)
+            self.path = Array(path.utf8)
+            hasChildren = false
+            self.api = api
             self.route = { _ in route }
         }
 
         fileprivate init(below path: String, in api: API, _ route: @escaping @Sendable (ArraySlice<UInt8>) -> Route) {
-            (self.path, hasChildren, self.api, self.route) = (Array(path.utf8), true, api, route)
+            self.path = Array(path.utf8)
+            hasChildren = true
+            self.api = api
+            self.route = route
         }
 
         package var methods: [Substring] { route([]).allowed.description.split(separator: ",") }

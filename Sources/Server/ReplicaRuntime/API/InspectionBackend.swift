@@ -22,7 +22,9 @@ package final class Inspection {
 
     /// - Parameter flushed: The applied state when the query arrived; nil if it could not be flushed.
     init(_ worker: InspectionWorker, flushed: HistoryPosition?, cancellation: CancellationToken) {
-        (self.worker, self.flushed, self.cancellation) = (worker, flushed, cancellation)
+        self.worker = worker
+        self.flushed = flushed
+        self.cancellation = cancellation
     }
 
     /// Reads the files of a member that is not running, for tests of the queries.
@@ -39,7 +41,8 @@ package final class Inspection {
 
     /// - Returns: The windows, the state that they should reach, and the errors of the segments that are missing from them.
     package func status() throws(HistoryError) -> (windows: [RetainedWindow], current: HistoryPosition, problems: [String]) {
-        let (current, listing) = (try current(), worker.listSegments())
+        let current = try current()
+        let listing = worker.listSegments()
         return (try history(listing, current).windows, current, listing?.unreadable.map(\.error.description) ?? [])
     }
 
@@ -87,7 +90,8 @@ package final class Inspection {
         var status = ForgetStatus()
         try worker.readState { (reader) throws(StorageError) in
             let state = try reader.runningState()
-            (status.applied, status.compactedRevision) = (state.forgetting.entry, state.revisions.compacted)
+            status.applied = state.forgetting.entry
+            status.compactedRevision = state.revisions.compacted
             status.oldestEvent = try reader.oldestKeyEvent()
         }
         guard let forgetter = worker.forgetter else { return status }

@@ -109,7 +109,8 @@ final class DirectoryFiles: ReplicaFiles {
         _ purpose: PreparedCopy.Purpose, number: Int, on pool: BackgroundPool,
         completion: @escaping (Result<(CopySource, CopyManifest), CopyFailure>) -> Void
     ) -> CancellationToken {
-        let (database, path) = (directory.stateDatabase, "\(directory.transfer)/outgoing-\(number)")
+        let database = directory.stateDatabase
+        let path = "\(directory.transfer)/outgoing-\(number)"
         let freezer = StateFreezer(flushWorker: threads?.flushWorker, archiveWorker: archiveWorker)
         let cancellation = CancellationToken()
         pool.run(on: loop) { [archiveWorker, identity, fileLock] () throws(StorageError) -> (CopySource, CopyManifest) in
@@ -136,7 +137,8 @@ final class DirectoryFiles: ReplicaFiles {
     }
 
     func checkState(onSound: @escaping () -> Void) {
-        let (bound, loop) = (NIOLoopBound(onSound, eventLoop: loop), loop)
+        let bound = NIOLoopBound(onSound, eventLoop: loop)
+        let loop = loop
         threads?.scrubber.requestCheck { loop.execute { bound.value() } }
     }
 
@@ -148,7 +150,9 @@ final class DirectoryFiles: ReplicaFiles {
     /// Reports the errors of a source's reads, and calls `onLastRead` on the loop. Closing it may delete a file, so that is
     /// done in the background.
     private func observe(_ source: CopySource, onLastRead: @escaping () -> Void = {}) -> CopySource {
-        let (bound, loop, logEvent) = (NIOLoopBound((files: self, onLastRead: onLastRead), eventLoop: loop), loop, logEvent)
+        let bound = NIOLoopBound((files: self, onLastRead: onLastRead), eventLoop: loop)
+        let loop = loop
+        let logEvent = logEvent
         return CopySource(
             size: source.size,
             read: { offset, count in

@@ -16,7 +16,10 @@ final class PeerConnections: PeerNetwork {
     private let member: MemberID
     private let addresses: PeerAddressRecorder
 
-    init(of member: MemberID, addresses: PeerAddressRecorder) { (self.member, self.addresses) = (member, addresses) }
+    init(of member: MemberID, addresses: PeerAddressRecorder) {
+        self.member = member
+        self.addresses = addresses
+     }
 
     func start(
         _ replica: Replica, _ identity: PeerIdentity, transferDirectory: String, limits: PeerLimits, tls: TLSPolicy,

@@ -34,7 +34,8 @@ final class WorkerQueues: LogQueue, StateQueue {
     func stop(_ done: @escaping @Sendable () -> Void) {
         files.isStopping = true
         guard let threads else { return done() }
-        let (loop, directory) = (loop, NIOLoopBound(files.directory, eventLoop: loop))
+        let directory = NIOLoopBound(files.directory, eventLoop: loop)
+        let loop = loop
         BackgroundPool.member.submit {
             threads.stop()
             loop.execute {
@@ -69,7 +70,8 @@ final class WorkerQueues: LogQueue, StateQueue {
 
     var storeBytes: (total: UInt64, inUse: UInt64) {
         guard let threads else { return (0, 0) }
-        let (stored, unwritten) = (threads.flushWorker.bytes, threads.applyWorker.bytesUnwritten)
+        let stored = threads.flushWorker.bytes
+        let unwritten = threads.applyWorker.bytesUnwritten
         return (UInt64(max(0, stored.total + unwritten)), UInt64(max(0, stored.total - stored.free + unwritten)))
     }
 
@@ -108,7 +110,8 @@ final class WorkerQueues: LogQueue, StateQueue {
     func releaseRevision(_ revision: Int64) { threads?.flushWorker.revisionPins.release(revision) }
 
     func vacuum(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) {
-        let (bound, loop) = (NIOLoopBound(completion, eventLoop: loop), loop)
+        let bound = NIOLoopBound(completion, eventLoop: loop)
+        let loop = loop
         let done: @Sendable (Unavailable?) -> Void = { reason in loop.execute { bound.value(reason) } }
         guard !awaitsCompaction else { return ask(.vacuum(awaitsCompaction: true) { done(nil) }) }
         ask(.vacuum(awaitsCompaction: false) { [worker = threads?.flushWorker] in worker?.erase(isClient: true, done: done) })

@@ -79,8 +79,10 @@ final class ForwardedWatches {
     }
 
     private func handleReport(of handled: Load) {
-        (queued.v2, queued.v3) = (queued.v2 - handled.v2, queued.v3 - handled.v3)
-        (requested.v2, requested.v3) = (requested.v2 - handled.v2, requested.v3 - handled.v3)
+        queued.v2 = queued.v2 - handled.v2
+        queued.v3 = queued.v3 - handled.v3
+        requested.v2 = requested.v2 - handled.v2
+        requested.v3 = requested.v3 - handled.v3
         guard queued.v3 <= Self.maxV3Bytes / 2 else { return }
         for number in exchange(&blocked, with: []) where streams[number]?.isPaused == false { resume(number) }
     }
@@ -125,7 +127,9 @@ final class ForwardedWatches {
     /// Called just before the batch is posted.
     func endBatch() {
         guard lastV2Event != nil || !v3Indexes.isEmpty else { return }
-        (lastV2Event, v3Indexes, lastV3Events) = (nil, [:], ([], 0..<0, 0))
+        lastV2Event = nil
+        v3Indexes = [:]
+        lastV3Events = ([], 0..<0, 0)
         let load = Load(v2: queued.v2 - requested.v2, v3: queued.v3 - requested.v3)
         guard load.v2 + load.v3 >= Self.bytesPerReport else { return }
         requested = queued
@@ -140,7 +144,9 @@ private final class ForwardedV2Watch: WatchSink {
     private let isStream: Bool
 
     init(_ watches: ForwardedWatches, _ number: UInt64, isStream: Bool) {
-        (self.watches, self.number, self.isStream) = (watches, number, isStream)
+        self.watches = watches
+        self.number = number
+        self.isStream = isStream
     }
 
     func started(index: UInt64) { watches.end.reply(.call { [number] in $0.watches.v2[number]?.sink.started(index: index) }) }
@@ -178,7 +184,10 @@ private final class ForwardedStream: MVCCWatchSink {
     /// A delivery of this size makes a stream unwritable, so reading more history at once would be wasted.
     private static let largeDeliveryBytes = 256 << 10
 
-    init(_ watches: ForwardedWatches, _ number: UInt64) { (self.watches, self.number) = (watches, number) }
+    init(_ watches: ForwardedWatches, _ number: UInt64) {
+        self.watches = watches
+        self.number = number
+     }
 
     var acceptsEvents: Bool {
         if isPaused { return false }
@@ -220,7 +229,8 @@ private final class ForwardedStream: MVCCWatchSink {
 
     /// Accepts no events until the real sink does.
     private func pause() {
-        (isPaused, replayedBytes) = (true, 0)
+        isPaused = true
+        replayedBytes = 0
         call { $0.resumeIfAccepting() }
     }
 

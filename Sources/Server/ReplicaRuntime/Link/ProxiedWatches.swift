@@ -27,7 +27,9 @@ final class ProxiedStream {
     private let number: UInt64
 
     init(_ sink: any MVCCWatchSink, number: UInt64, send: @escaping (@escaping CommandBatch.Call) -> Void) {
-        (self.sink, self.number, self.send) = (sink, number, send)
+        self.sink = sink
+        self.number = number
+        self.send = send
     }
 
     func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) {

@@ -41,7 +41,8 @@ extension ReplicaProxy: ReplicaBackend {
     }
 
     package func mayGrow(by bytes: Int) -> Bool {
-        let (quota, inUse) = (view.quotaBytes, storeBytes.inUse)
+        let quota = view.quotaBytes
+        let inUse = storeBytes.inUse
         if quota == 0 || inUse + UInt64(max(0, bytes)) <= quota { return true }
         // The replica decides whether to raise the alarm.
         send { _ = $0.replica.alarms.mayGrow(by: bytes, inUse: inUse) }
@@ -49,7 +50,8 @@ extension ReplicaProxy: ReplicaBackend {
     }
 
     package func user(ofToken digest: [UInt8]) -> AuthName? {
-        let (view, now) = (view, WallClock.monotonic)
+        let view = view
+        let now = WallClock.monotonic
         return link.tokens.withValue { $0.user(digest, view.authStores.v3, version: view.authVersion, at: now) }
     }
 

@@ -86,7 +86,8 @@ struct OpenedStores: @unchecked Sendable {
             ? ArchiveWorker(
                 directory, history, identity: log.identity, logEnd: log.tail.position.index, fileLock: fileLock,
                 logEvent: logEvent) : nil
-        (stateMachine.isRecording, stateWriter.history) = (history.isRecording, archiveWorker?.writer)
+        stateMachine.isRecording = history.isRecording
+        stateWriter.history = archiveWorker?.writer
         try log.migrate(to: stateWriter.state.format)
         if configuration.checksStateAtStart { try StateCheck.run(in: directory) }
         if isForcing {

@@ -21,7 +21,11 @@ package final class ReplicaService: @unchecked Sendable {
     private var links: ReplicaLinks?
 
     private init(loop: any EventLoop, replica: Replica, files: DirectoryFiles, queues: WorkerQueues, network: PeerConnections) {
-        (self.loop, self.replica, self.files, self.queues, self.network) = (loop, replica, files, queues, network)
+        self.loop = loop
+        self.replica = replica
+        self.files = files
+        self.queues = queues
+        self.network = network
     }
 
     /// Opens and checks the data directory, bootstrapping it if it is empty, and starts the replica on `loop`.
@@ -77,7 +81,8 @@ package final class ReplicaService: @unchecked Sendable {
             }
             let quota = configuration.quotaBytes > 0 ? Int(clamping: configuration.quotaBytes) : nil
             let threads = ReplicaThreads(opened, scrubber: scrubber, history: history, quotaBytes: quota, environment)
-            (service.queues.threads, service.files.threads) = (threads, threads)
+            service.queues.threads = threads
+            service.files.threads = threads
             service.network.start(
                 service.replica, peerIdentity, transferDirectory: service.files.directory.transfer, limits: peerLimits,
                 tls: peerTLS, loop: loop,

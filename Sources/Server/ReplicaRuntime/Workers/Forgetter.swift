@@ -32,8 +32,13 @@ final class Forgetter: Sendable {
         _ directory: DataDirectory, _ settings: HistorySettings, logEnd: Index, scrubber: Scrubber, flushWorker: FlushWorker,
         logEraser: LogEraser, archiveWorker: ArchiveWorker?, logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void
     ) {
-        (self.directory, self.settings, self.scrubber, self.flushWorker) = (directory.path, settings, scrubber, flushWorker)
-        (self.logEraser, self.archiveWorker, self.logEvent) = (logEraser, archiveWorker, logEvent)
+        self.directory = directory.path
+        self.settings = settings
+        self.scrubber = scrubber
+        self.flushWorker = flushWorker
+        self.logEraser = logEraser
+        self.archiveWorker = archiveWorker
+        self.logEvent = logEvent
         let recorded = directory.forgottenEntry
         progress = Mutex(Progress(finished: min(recorded, logEnd.value)))
         if recorded > logEnd.value {

@@ -26,7 +26,10 @@ final class InspectionWorker: Sendable {
         self.forgetter = forgetter
         let path = directory.history
         catalog = Mutex(SegmentCatalog(directory: path))
-        (self.isRecording, statePath, self.fileLock, self.fail) = (isRecording, directory.stateDatabase, fileLock, fail)
+        self.isRecording = isRecording
+        statePath = directory.stateDatabase
+        self.fileLock = fileLock
+        self.fail = fail
     }
 
     /// See `InspectionBackend.inspect`. `work` is called once, even after a cancellation, unless the member stops.

@@ -82,17 +82,21 @@ final class LoopMailbox: Sendable {
     func post(_ messages: [LoopMessage], bytes: Int = 0) {
         guard !messages.isEmpty else { return }
         if bytes > 0 { self.bytes.withLockedValue { $0 += bytes } }
-        var (start, weight) = (0, 0)
+        var start = 0
+        var weight = 0
         for (end, message) in zip(1..., messages) {
             weight += message.weight
             guard weight >= Self.maxWeightPerTick || end == messages.count else { continue }
             queue.post((messages[start..<end], end == messages.count ? bytes : 0))
-            (start, weight) = (end, 0)
+            start = end
+            weight = 0
         }
     }
 
     private func deliverSlice() {
-        var (messages, bytes, weight): ([LoopMessage], Int, Int) = ([], 0, 0)
+        var messages: [LoopMessage] = []
+        var bytes: Int = 0
+        var weight: Int = 0
         while weight < Self.maxWeightPerTick, let batch = queue.take() {
             messages += batch.messages
             bytes += batch.bytes

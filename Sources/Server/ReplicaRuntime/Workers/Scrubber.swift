@@ -46,7 +46,9 @@ package final class Scrubber: Sendable {
     ///   - interval: The minimum pause between passes, in nanoseconds; 0 leaves only the requested checks.
     ///   - report: Gets each finding that does not stop the member, once for as long as it lasts.
     package init(_ directory: DataDirectory, interval: Int64, report: @escaping @Sendable (String) -> Void) {
-        (self.directory, self.interval, self.report) = (directory.path, min(interval, .max / 4), report)
+        self.directory = directory.path
+        self.interval = min(interval, .max / 4)
+        self.report = report
     }
 
     package var metrics: Metrics { counters.withLock { $0 } }
@@ -78,10 +80,12 @@ package final class Scrubber: Sendable {
 
     private func run(_ flushWorker: FlushWorker, _ fileLock: StateFileLock) throws(StorageError) {
         let logFiles = FilePresence(database: DataDirectory(path: directory).log)
-        var (requests, pause) = ([@Sendable () -> Void](), Self.delayNanoseconds)
+        var requests = [@Sendable () -> Void]()
+        var pause = Self.delayNanoseconds
         while true {
             requests += inbox.takeAll(timeoutMilliseconds: interval > 0 || !requests.isEmpty ? Int(pause / 1_000_000) : nil)
-            let (start, cancellation) = (WallClock.monotonic, CancellationToken())
+            let start = WallClock.monotonic
+            let cancellation = CancellationToken()
             running.withLock { $0 = cancellation }
             if isStopping.load(ordering: .sequentiallyConsistent) { return }
             pause = Self.delayNanoseconds
@@ -130,7 +134,10 @@ package final class Scrubber: Sendable {
         leftovers.record(for: path)
         let text = leftovers.text
         if let text, metrics.leftovers == nil { report(text) }
-        counters.withLock { ($0.bytes, $0.leftovers) = ($0.bytes + UInt64(bytes), text) }
+        counters.withLock {
+            $0.bytes = $0.bytes + UInt64(bytes)
+            $0.leftovers = text
+         }
         return true
     }
 

@@ -52,7 +52,8 @@ struct BootstrapQuorum: Sendable {
         var quorumSince: ContinuousClock.Instant?
         while true {
             try client.pause(milliseconds: 20)
-            let (latest, now) = (answers.withLockedValue { $0 }, ContinuousClock.now)
+            let latest = answers.withLockedValue { $0 }
+            let now = ContinuousClock.now
             let (responses, silent) = classify(latest)
             let logsStatus = now >= nextReport
             if logsStatus { nextReport = now + min(now - start, .seconds(20)) }

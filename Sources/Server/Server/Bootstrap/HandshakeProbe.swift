@@ -51,7 +51,8 @@ final class HandshakeProbe {
         let identity = PeerIdentity(cluster: ClusterID(own.cluster), member: MemberID(own.member), program: program)
         links = try client.loop.submit { [state] () -> NIOLoopBound<PeerLinks> in
             var limits = PeerLimits(electionMilliseconds: client.electionMilliseconds)
-            (limits.localAddress, limits.logIntervalSeconds) = (client.localAddress, 0)
+            limits.localAddress = client.localAddress
+            limits.logIntervalSeconds = 0
             let reason = "it is importing etcd's data"
             let handlers = PeerHandlers(
                 accept: { handshake in

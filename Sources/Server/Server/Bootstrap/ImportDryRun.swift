@@ -103,7 +103,8 @@ struct ImportDryRun {
         let findings = probe.findings
         var proxied: Set<UInt64> = []
         for peer in peers {
-            let (name, failures) = (ImportElection.name(peer.id, peers), findings.failures(of: peer.id))
+            let name = ImportElection.name(peer.id, peers)
+            let failures = findings.failures(of: peer.id)
             let mayBeEtcd = failures.compactMap { event -> Bool? in
                 if case .answeredWithHTTP(_, _, let mayBeEtcd) = event { mayBeEtcd } else { nil }
             }

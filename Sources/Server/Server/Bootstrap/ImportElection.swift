@@ -37,7 +37,9 @@ struct ImportElection {
             if ImportComparison(files.vote, others: []).isMarked(files.vote.member) { throw Self.alarmError }
             return try files.takeOver(with: files.vote)
         }
-        var (poll, others, isDisputed) = (makePoll(), [ImportVote](), false)
+        var poll = makePoll()
+        var others = [ImportVote]()
+        var isDisputed = false
         let probe = try HandshakeProbe(as: files.vote, client: client, listen: listen)
         defer { probe.close() }
         try publish(files.vote(answering: []))
@@ -102,7 +104,8 @@ struct ImportElection {
     private func networkObstacle(_ findings: HandshakeProbe.Findings, _ comparison: ImportComparison, _ others: [ImportVote])
         -> (text: String, level: Logger.Level)?
     {
-        let (own, responding) = (files.vote.member, others.map(\.member).sorted())
+        let own = files.vote.member
+        let responding = others.map(\.member).sorted()
         if comparison.isMajority([own]) { return nil }
         let isDecided = others.contains { $0.source != nil }
         let reached = responding.filter(findings.reached.contains)
@@ -172,7 +175,8 @@ struct ImportElection {
     }
 
     private func elect() throws -> ImportVote.Source {
-        var (poll, others) = (makePoll(), [ImportVote]())
+        var poll = makePoll()
+        var others = [ImportVote]()
         // A member that cannot dial this one may still wait for a handshake.
         let probe = try HandshakeProbe(as: files.vote, client: client, listen: listen)
         defer { probe.close() }

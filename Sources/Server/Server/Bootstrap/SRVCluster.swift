@@ -67,8 +67,10 @@ extension ServerConfiguration {
     ///
     /// - Parameter isMember: Whether this process must appear in the records; false for a proxy.
     func clusterFromSRV(using client: PeerClient, isMember: Bool = true) throws -> InitialCluster {
-        let (domain, suffix) = (discovery.domain, discovery.serviceName)
-        let (name, own) = (name, isMember ? initialAdvertisePeerURLs : [])
+        let domain = discovery.domain
+        let suffix = discovery.serviceName
+        let name = name
+        let own = isMember ? initialAdvertisePeerURLs : []
         // The lookup blocks, so it runs on the thread pool.
         let cluster = try client.wait { () async throws -> SRVCluster in
             try await Task(executorPreference: BackgroundPool.member) {

@@ -78,7 +78,8 @@ struct ConfigFile {
 
     private mutating func merge(_ pairs: [YAMLNode.Pair]) throws(StartupError) {
         for pair in pairs {
-            let (key, node) = (pair.name, pair.value)
+            let key = pair.name
+            let node = pair.value
             if let keys = Self.blocks[key] {
                 try mergeBlock(node, named: key, keys: keys)
             } else if key == "discovery-config" {
@@ -97,7 +98,8 @@ struct ConfigFile {
             throw wrongType(node, "Go struct field configYAML.\(block) of type embed.securityConfig")
         }
         for pair in mapping {
-            let (key, value) = (pair.name, pair.value)
+            let key = pair.name
+            let value = pair.value
             // Many published files have a flag's name in the block, above all `peer-client-cert-auth`. etcd overlooks it.
             guard let name = keys[key] ?? keys.values.first(where: { $0 == key }) else {
                 // etcd has this key in both blocks, but checks only the addresses of peers.

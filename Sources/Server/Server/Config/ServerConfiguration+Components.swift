@@ -74,7 +74,10 @@ extension ServerConfiguration {
         history.maxBytes = settings.isGiven("history-max-bytes") ? settings.count("history-max-bytes") : nil
         history.retention = settings.duration("history-retention")
         // No space at all turns the history off too.
-        if history.maxBytes == 0 { (history.retention, history.maxBytes) = (0, nil) }
+        if history.maxBytes == 0 {
+            history.retention = 0
+            history.maxBytes = nil
+         }
         history.archiveDirectory = settings.given("archive-dir")
         history.archiveCommand = settings.given("archive-command")
         history.archiveRetention = settings.duration("archive-retention")

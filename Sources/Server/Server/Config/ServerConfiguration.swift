@@ -125,7 +125,10 @@ extension ServerConfiguration {
         initialAdvertisePeerURLs = advertised("initial-advertise-peer-urls", listening: listenPeerURLs, hostEnvironment)
         proxyMode = ProxyMode(rawValue: settings.text("proxy")) ?? .off
         memory = MemoryPlan(read: hostEnvironment.readText)
-        if settings.isGiven("memory-budget") { (memory.budgetBytes, memory.isExplicit) = (settings.count("memory-budget"), true) }
+        if settings.isGiven("memory-budget") {
+            memory.budgetBytes = settings.count("memory-budget")
+            memory.isExplicit = true
+         }
     }
 
     /// A member that listens on all interfaces but advertises the default `localhost` would direct other hosts to themselves. As

@@ -64,7 +64,8 @@ enum TLSOptions {
         for name in Blanks.items(settings.text("cipher-suites")) where CipherSuite(name) == nil {
             throw .fatal("unexpected TLS cipher suite \(GoFormat.quoted(name))")
         }
-        let (minVersion, maxVersion) = (settings.text("tls-min-version"), settings.text("tls-max-version"))
+        let minVersion = settings.text("tls-min-version")
+        let maxVersion = settings.text("tls-max-version")
         if minVersion == "TLS1.3", maxVersion == "TLS1.2" {
             throw .fatal("min version (\(minVersion)) is greater than max version (\(maxVersion))")
         }
@@ -76,14 +77,16 @@ enum TLSOptions {
         }
         for prefix in usesClientFiles(settings) ? ["", "peer-"] : ["peer-"] {
             for (name, infix) in [("", ""), ("Client", "client-")] {
-                let (certificate, key) = (settings.text(prefix + infix + "cert-file"), settings.text(prefix + infix + "key-file"))
+                let certificate = settings.text(prefix + infix + "cert-file")
+                let key = settings.text(prefix + infix + "key-file")
                 guard certificate.isEmpty == key.isEmpty else {
                     throw .fatal("\(name)KeyFile and \(name)CertFile must both be present[key: \(key), cert: \(certificate)]")
                 }
             }
         }
         for kind in ["client", "peer"] {
-            let (name, host) = (settings.text(kind + "-cert-allowed-cn"), settings.text(kind + "-cert-allowed-hostname"))
+            let name = settings.text(kind + "-cert-allowed-cn")
+            let host = settings.text(kind + "-cert-allowed-hostname")
             guard !name.isEmpty, !host.isEmpty else { continue }
             throw .fatal(
                 "AllowedCN and AllowedHostname are mutually exclusive (cn=\(GoFormat.quoted(name)), hostname=\(GoFormat.quoted(host)))"

@@ -27,7 +27,8 @@ package struct TokenOptions: Equatable, Sendable {
         guard parts.first == "jwt" else { throw Self.invalid }
         guard let method = values["sign-method"], JWTProvider.methods.contains(method) else { throw Self.invalid }
         self.method = method
-        (publicKeyFile, privateKeyFile) = (values["pub-key"], values["priv-key"])
+        publicKeyFile = values["pub-key"]
+        privateKeyFile = values["priv-key"]
         if let time = values["ttl"], !time.isEmpty {
             guard let nanoseconds = GoLiteral.duration(time) else { throw Self.invalid }
             secondsToLive = nanoseconds / 1_000_000_000

@@ -35,16 +35,21 @@ enum V3DiscoveryOptions {
         }
         guard let token = text("token"), let endpoints = text("endpoints") else { return nil }
         var result = V3DiscoverySettings()
-        (result.token, result.endpoints) = (token, Blanks.items(endpoints))
+        result.token = token
+        result.endpoints = Blanks.items(endpoints)
         result.dialTimeout = timeout("dial-timeout") ?? result.dialTimeout
         result.requestTimeout = timeout("request-timeout") ?? result.requestTimeout
-        (result.tls.certificateFile, result.tls.keyFile, result.tls.trustedCAFile) = (text("cert"), text("key"), text("cacert"))
+        result.tls.certificateFile = text("cert")
+        result.tls.keyFile = text("key")
+        result.tls.trustedCAFile = text("cacert")
         result.tls.trustsAnyServer = settings.boolean("discovery-insecure-skip-tls-verify")
         result.serverName = text("server-name")
         result.requiresTLS = !settings.boolean("discovery-insecure-transport")
-        (result.user, result.password) = (text("user") ?? "", text("password") ?? "")
+        result.user = text("user") ?? ""
+        result.password = text("password") ?? ""
         if result.password.isEmpty, let colon = result.user.firstIndex(of: ":") {
-            (result.user, result.password) = (String(result.user[..<colon]), String(result.user[colon...].dropFirst()))
+            result.password = String(result.user[colon...].dropFirst())
+            result.user = String(result.user[..<colon])
         }
         return result
     }
@@ -76,7 +81,8 @@ enum V3DiscoveryOptions {
         var values: [(key: String, option: String, node: YAMLNode)] = []
         for pair in mapping {
             let name = pair.key.scalar?.string.lowercased() ?? ""
-            let (key, option) = ("\(path).\(name)", "discovery-" + (name == "username" ? "user" : name))
+            let key = "\(path).\(name)"
+            let option = "discovery-" + (name == "username" ? "user" : name)
             if (path == "discovery-config" ? ["client"] : path.hasSuffix(".client") ? ["secure", "auth"] : []).contains(name) {
                 values += try Self.values(in: pair.value, at: key)
             } else if options.contains(where: { $0.name == option }) {

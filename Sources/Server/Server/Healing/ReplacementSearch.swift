@@ -17,7 +17,9 @@ struct ReplacementSearch {
     private var pauseMilliseconds = 500
 
     init(_ repair: StateRepair, peers: [String], client: PeerClient) {
-        (self.repair, self.peers, self.client) = (repair, peers, client)
+        self.repair = repair
+        self.peers = peers
+        self.client = client
     }
 
     /// The last failure of each source.
@@ -59,7 +61,9 @@ struct ReplacementSearch {
 
     private mutating func fetch(from url: String, isLeaderOnly: Bool) throws -> Found {
         try repair.discardReplacement()
-        let (identity, path, download) = (repair.identity, repair.replacementPath, SnapshotDownload(from: url, client: client))
+        let identity = repair.identity
+        let path = repair.replacementPath
+        let download = SnapshotDownload(from: url, client: client)
         try client.wait { try await download.run(as: identity, isLeaderOnly: isLeaderOnly, to: path) }
         pauseMilliseconds = min(2 * pauseMilliseconds, 8000)
         let manifest: CopyManifest

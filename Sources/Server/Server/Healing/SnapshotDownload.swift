@@ -28,7 +28,10 @@ final class SnapshotDownload: Sendable {
     /// The peer sends nothing while it copies its state.
     private static let maxSilentSeconds = 1800
 
-    init(from url: String, client: PeerClient) { (self.url, self.client) = (url, client) }
+    init(from url: String, client: PeerClient) {
+        self.url = url
+        self.client = client
+     }
 
     /// Writes the snapshot, unverified, to a new file.
     func run(as identity: Identity, isLeaderOnly: Bool, to path: String) async throws {
@@ -85,11 +88,13 @@ final class SnapshotDownload: Sendable {
 
     /// A fixed deadline would be too short for a large store, or too long for a frozen peer.
     private func failWhenPeerHangs() async throws {
-        var (before, silentSeconds) = (0, 0)
+        var before = 0
+        var silentSeconds = 0
         while silentSeconds < Self.maxSilentSeconds {
             try await Task.sleep(for: .seconds(Self.probeSeconds))
             let now = bytesReceived.load(ordering: .relaxed)
-            (before, silentSeconds) = (now, now == before ? silentSeconds + Self.probeSeconds : 0)
+            silentSeconds = now == before ? silentSeconds + Self.probeSeconds : 0
+            before = now
             if silentSeconds > 0 { _ = try await client.get("/version", at: url) }
         }
         throw StorageError.failed("it has sent nothing for \(silentSeconds) s")

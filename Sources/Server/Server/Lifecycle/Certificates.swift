@@ -24,7 +24,8 @@ final class Certificates: Sendable {
     /// - Throws: `.fatal` with a message that names the file.
     init(_ configuration: ServerConfiguration) throws(StartupError) {
         do throws(TLSError) {
-            var (clients, peers) = (configuration.clientTLS, configuration.peerTLS)
+            var clients = configuration.clientTLS
+            var peers = configuration.peerTLS
             if configuration.clientAutoTLS || configuration.peerAutoTLS {
                 // A bad file must stop the start before a certificate is written.
                 if !clients.isEmpty, configuration.usesClientTLSFiles { _ = try TLSPolicy(clients) }

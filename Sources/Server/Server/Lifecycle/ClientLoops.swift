@@ -27,7 +27,9 @@ struct ClientLoops: Sendable {
         fileprivate(set) var proxy: ReplicaProxy?
 
         fileprivate init(loop: any EventLoop, router: ClientRouter, budget: MemoryBudget) {
-            (self.loop, self.router, self.budget) = (loop, router, budget)
+            self.loop = loop
+            self.router = router
+            self.budget = budget
         }
 
         fileprivate func setOutOfService(_ isOut: Bool) {
@@ -70,7 +72,8 @@ struct ClientLoops: Sendable {
 
     /// Ticks the budget for as long as the process runs, and logs once a minute that calls wait.
     private static func monitorMemory(on part: Part) {
-        let (budget, loop) = (part.budget, part.loop)
+        let budget = part.budget
+        let loop = part.loop
         var nextReport = NIODeadline.distantPast
         _ = loop.repeatTask(every: .seconds(1)) {
             var isOpenToAll = false

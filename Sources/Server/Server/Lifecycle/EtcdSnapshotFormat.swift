@@ -29,7 +29,8 @@ struct EtcdSnapshotFormat: SnapshotFormat {
         guard FileOperations.freeBytes(directory) ?? .max >= needed else {
             throw .diskFull("etcd's format needs \(needed) more bytes; run `etcliteutl export` to write it to another disk")
         }
-        let (input, output) = (directory + "/backup", directory + "/backup.etcd")
+        let input = directory + "/backup"
+        let output = directory + "/backup.etcd"
         defer { for path in [input, output] { unlink(path) } }
         try backup.write(to: input, isCancelled: isCancelled)
         backup.close()

@@ -26,7 +26,11 @@ struct FileDescriptorBudget: Equatable {
         return FileDescriptorBudget(peers: 0, metrics: all.metrics, clients: max(all.clients / 2, 4))
     }
 
-    private init(peers: Int, metrics: Int, clients: Int) { (self.peers, self.metrics, self.clients) = (peers, metrics, clients) }
+    private init(peers: Int, metrics: Int, clients: Int) {
+        self.peers = peers
+        self.metrics = metrics
+        self.clients = clients
+     }
 
     /// The number of connections to members that a proxy may open in addition to its client connections.
     static func maxUpstreamConnections(limit: UInt64, clients: Int) -> Int { max(Int(clamping: limit) - clients - 100, 4) }

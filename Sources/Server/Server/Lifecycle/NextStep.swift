@@ -8,7 +8,10 @@ struct NextStep {
     private let command: String
 
     /// - Parameter purpose: The start of the sentence, such as "To see the free space".
-    init(_ purpose: String, run command: String) { (self.purpose, self.command) = (purpose, command) }
+    init(_ purpose: String, run command: String) {
+        self.purpose = purpose
+        self.command = command
+     }
 
     /// Leaves a message alone that ends with a more specific command already.
     func appended(to message: String) -> String {

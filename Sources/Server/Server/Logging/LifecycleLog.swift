@@ -38,7 +38,8 @@ struct LifecycleLog {
     func ready() {
         embed.info("ready to serve client requests")
         for url in configuration.listenClientURLs {
-            let (address, isEncrypted) = (url.hostAndPort, url.scheme.isEncrypted)
+            let address = url.hostAndPort
+            let isEncrypted = url.scheme.isEncrypted
             let message = "serving client traffic " + (isEncrypted ? "securely" : "insecurely; this is strongly discouraged!")
             embed.log(
                 isEncrypted ? .info : .notice, ZapEntry(message, ["traffic": "grpc+http", "address": address]),

@@ -23,7 +23,8 @@ final class LogBackups: Sendable {
         let name = path[nameStart...]
         let dot = name.lastIndex(of: ".") ?? name.endIndex
         directory = nameStart == path.startIndex ? "./" : String(path[..<nameStart])
-        (prefix, suffix) = (name[..<dot] + "-", String(name[dot...]))
+        prefix = name[..<dot] + "-"
+        suffix = String(name[dot...])
     }
 
     /// - Parameter time: Nanoseconds since 1970 UTC.

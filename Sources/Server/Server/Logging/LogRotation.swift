@@ -39,7 +39,9 @@ extension LogRotation {
         self.init()
         let megabytes = try number("maxsize")
         if megabytes > 0 { maxBytes = megabytes << 20 }
-        (maxDays, maxBackups) = (try number("maxage"), try number("maxbackups"))
-        (usesLocalTime, compresses) = (try flag("localtime"), try flag("compress"))
+        maxDays = try number("maxage")
+        maxBackups = try number("maxbackups")
+        usesLocalTime = try flag("localtime")
+        compresses = try flag("compress")
     }
 }

@@ -21,7 +21,8 @@ package enum ProcessLog {
     package static func open(_ configuration: ServerConfiguration) -> String? {
         LogThreshold.current = configuration.logLevel
         let format = configuration.logFormat
-        var (new, openError) = (State(), String?.none)
+        var new = State()
+        var openError = String?.none
         let dropReport: LineWriter.DropReporter = {
             let text = "\($0) log lines were dropped because the log output did not accept them"
             return format.bytes(level: .warning, label: "etcdmain", ZapEntry(text))

@@ -114,7 +114,8 @@ final class ReplicaLog: Sendable {
         case .memberPromoted(let member): write("promote member", ["promoted-member-id": member], to: membership)
         case .formatRaised(let format): write("finalized the upgrade", ["format": format], to: membership, level: .notice)
         case .clusterVersionSet(let version, let before):
-            let (old, new) = (Self.majorMinor(before), Self.majorMinor(version))
+            let old = Self.majorMinor(before)
+            let new = Self.majorMinor(version)
             if before.isEmpty {
                 write(
                     "set initial cluster version", ["cluster-version": new], to: membership, level: .notice,

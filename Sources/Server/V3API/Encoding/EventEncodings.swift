@@ -12,7 +12,10 @@ final class EventEncodings {
         let bytes: ByteBuffer
         private let forget: () -> Void
 
-        fileprivate init(_ bytes: ByteBuffer, forget: @escaping () -> Void) { (self.bytes, self.forget) = (bytes, forget) }
+        fileprivate init(_ bytes: ByteBuffer, forget: @escaping () -> Void) {
+            self.bytes = bytes
+            self.forget = forget
+         }
         deinit { forget() }
     }
 
@@ -33,7 +36,8 @@ final class EventEncodings {
 
     /// - Parameter events: Consecutive events of `watch`; not empty.
     func encoding(of events: ArraySlice<SharedMVCCEvent>, for watch: MVCCWatch, as json: JSONTranscoder?) -> Encoding {
-        let (first, bytes) = (events[events.startIndex].event, events.encodedBytes(for: watch))
+        let first = events[events.startIndex].event
+        let bytes = events.encodedBytes(for: watch)
         let key = Key(
             keys: [first.state.key] + (events.count > 1 ? watch.selection : []),
             flags: [first.isDeletion, json == nil],

@@ -177,7 +177,8 @@ private struct TouchedKeys {
     init(_ operations: [Operation]) throws(V3Error) {
         for case .delete(let request) in operations { deletes.insert(request.range) }
         for case .txn(let txn) in operations {
-            let (success, failure) = (try TouchedKeys(txn.success), try TouchedKeys(txn.failure))
+            let success = try TouchedKeys(txn.success)
+            let failure = try TouchedKeys(txn.failure)
             for key in success.puts { try put(key) }
             for key in failure.puts where !success.puts.contains(key) { try put(key) }
             deletes.formUnion(success.deletes)
@@ -229,7 +230,8 @@ private struct DeletedRanges {
             }
             merged[merged.count - 1].end = Self.unionEnd(last, range)
         }
-        (ranges, isSorted) = (merged, true)
+        ranges = merged
+        isSorted = true
     }
 
     /// The end of the union of two ranges, where the second starts within the first.

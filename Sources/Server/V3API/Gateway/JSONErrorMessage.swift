@@ -58,7 +58,9 @@ enum JSONErrorMessage {
 
     /// Returns the index after the bracket that closes the object or array open at `start`.
     private static func end(of text: [UInt8], from start: Int) -> Int {
-        var (index, depth, isInString) = (start, 1, false)
+        var index = start
+        var depth = 1
+        var isInString = false
         while index < text.count, depth > 0 {
             switch text[index] {
             case UInt8(ascii: "\""): isInString.toggle()

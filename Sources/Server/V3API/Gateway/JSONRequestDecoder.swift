@@ -23,7 +23,8 @@ struct JSONRequestDecoder {
 
     /// Calls `then` once, possibly before returning, unless the exchange has ended by then.
     func decode(_ text: ByteBuffer, then: @escaping (Decoded) -> Void) {
-        let (count, maxMessageBytes) = (text.readableBytes, context.settings.maxMessageBytes)
+        let count = text.readableBytes
+        let maxMessageBytes = context.settings.maxMessageBytes
         guard count <= context.settings.maxJSONBytes else { return then(.failure(.messageTooLarge(count, max: maxMessageBytes))) }
         if count <= Self.maxInlineBytes, !JSONObjects.hasMoreTokens(text, than: Self.maxInlineTokens) {
             return then(Self.parse(text, json, isStream: isStream, context.settings))
@@ -57,7 +58,9 @@ struct JSONRequestDecoder {
     }
 
     private func parseOffLoop(_ text: ByteBuffer, then: @escaping (Decoded) -> Void) {
-        let (json, isStream, settings) = (json, isStream, context.settings)
+        let json = json
+        let isStream = isStream
+        let settings = context.settings
         caller.waitForTurn(at: context.shared.parsers, on: context.loop) { permit in
             BackgroundPool.requests.run(from: caller.turn, on: context.loop) {
                 Self.parse(text, json, isStream: isStream, settings)

@@ -97,7 +97,8 @@ final class JSONStream: ResponseStream {
     /// Marks the stream as ended and releases its handlers.
     func close() {
         hasEnded = true
-        (requestStream, input) = (nil, nil)
+        requestStream = nil
+        input = nil
         caller.clearCancelHandlers()
         caller.slot = nil
     }

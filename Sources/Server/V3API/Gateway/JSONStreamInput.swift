@@ -80,7 +80,8 @@ final class JSONStreamInput {
 
     private func releaseMessages() {
         exchange.chargeInput(-messageBytes)
-        (messages, messageBytes) = ([], 0)
+        messages = []
+        messageBytes = 0
     }
 
     private func putBack(_ text: ByteBuffer) {

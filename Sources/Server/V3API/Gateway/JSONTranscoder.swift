@@ -99,7 +99,9 @@ package enum JSONObjects {
     private static func ranges(in body: ByteBuffer) -> [Range<Int>] {
         var objects: [Range<Int>] = []
         let text = body.readableBytesUInt8Span
-        var (start, depth, index) = (-1, 0, 0)
+        var start = -1
+        var depth = 0
+        var index = 0
         var isInString = false
         while index < text.count {
             let byte = text[index]
@@ -117,7 +119,8 @@ package enum JSONObjects {
                 depth -= 1
                 guard depth <= 0 else { continue }
                 objects.append(start..<index)
-                (start, depth) = (-1, 0)
+                start = -1
+                depth = 0
             default: break
             }
         }
@@ -129,7 +132,9 @@ package enum JSONObjects {
     package static func hasMoreTokens(_ body: ByteBuffer, than limit: Int) -> Bool {
         guard body.readableBytes > limit else { return false }
         let text = body.readableBytesUInt8Span
-        var (tokens, index, isInString) = (0, 0, false)
+        var tokens = 0
+        var index = 0
+        var isInString = false
         while index < text.count, tokens <= limit {
             switch text[index] {
             case UInt8(ascii: "\""): isInString.toggle()

@@ -57,7 +57,9 @@ final class WebSocketSession: ChannelInboundHandler {
 
     func handlerRemoved(context: ChannelHandlerContext) {
         self.context = nil
-        (onMessage, onClose, fragments) = (nil, nil, nil)
+        onMessage = nil
+        onClose = nil
+        fragments = nil
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {

@@ -35,7 +35,8 @@ final class AuthService {
             if let reason { return completion(.failure(V3Error(reason))) }
             let access = authorizer.backend.v3AuthStore
             var status = Etcdserverpb_AuthStatusResponse()
-            (status.enabled, status.authRevision) = (access.isEnabled, access.revision)
+            status.enabled = access.isEnabled
+            status.authRevision = access.revision
             completion(.success(status.encoded(context.header)))
         }
     }

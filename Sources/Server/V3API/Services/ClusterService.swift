@@ -112,8 +112,11 @@ final class ClusterService {
 extension Etcdserverpb_Member {
     init(_ member: MemberRecord) {
         self.init()
-        (id, name, isLearner) = (member.id, member.name, member.isLearner)
-        (peerUrls, clientUrls) = (member.peerURLs, member.clientURLs)
+        id = member.id
+        name = member.name
+        isLearner = member.isLearner
+        peerUrls = member.peerURLs
+        clientUrls = member.clientURLs
     }
 }
 

@@ -142,7 +142,8 @@ final class Concurrency {
         let key = Self.key(name, lease: lease)
         var put = PutRequest(key: key, value: value)
         put.lease = lease
-        let (range, granted) = (KeyRange(key), context.shared.grantedClaims.revision(of: key))
+        let range = KeyRange(key)
+        let granted = context.shared.grantedClaims.revision(of: key)
         var txn = Txn(success: [.range(RangeRequest(range)), .put(put)])
         if let granted {
             let isUnchanged = [Compare(range, .equal, .modified(granted)), Compare(range, .equal, .value(value))]

@@ -15,7 +15,9 @@ final class EventAdmission {
     private static let maxWait = TimeAmount.seconds(20)
 
     init(_ caller: Caller, _ responseStream: any ResponseStream, loop: any EventLoop) {
-        (self.caller, self.responseStream, self.loop) = (caller, responseStream, loop)
+        self.caller = caller
+        self.responseStream = responseStream
+        self.loop = loop
     }
 
     deinit { timer?.cancel() }

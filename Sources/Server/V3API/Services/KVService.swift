@@ -62,7 +62,8 @@ final class KVService {
         var request = RangeRequest(range)
         request.isCountOnly = !readsKeys
         request.isKeysOnly = readsKeys
-        var (token, isWaiting) = (RequestToken.completed, true)
+        var token = RequestToken.completed
+        var isWaiting = true
         func finish(_ size: DeletionSize?) {
             guard isWaiting else { return }
             isWaiting = false
@@ -72,7 +73,8 @@ final class KVService {
             kv.withdraw(token)
             finish(nil)
         }
-        let (cursor, admit) = (ReadCursor(.range(request), client: caller.turn), caller.makeCursorAdmission())
+        let cursor = ReadCursor(.range(request), client: caller.turn)
+        let admit = caller.makeCursorAdmission()
         var size = DeletionSize()
         func readPage() {
             let pending = context.kv.read(cursor, isSerializable: true) { result in
@@ -174,7 +176,8 @@ extension ServiceContext {
     /// Notes an admitted request for `etclitectl top` and for the slow-request log.
     func noteRequest(_ operation: Operation, isReadOnly: Bool, by caller: Caller) {
         traffic.count(operation, by: caller)
-        (caller.trace.operation, caller.trace.isReadOnly) = (operation, isReadOnly)
+        caller.trace.operation = operation
+        caller.trace.isReadOnly = isReadOnly
     }
 
     /// Converts the result of a store request into a response with its header.

@@ -20,9 +20,12 @@ final class MaintenanceService {
             message.dbSizeQuota = Int64(clamping: context.cluster.maxStoreBytes)
             message.downgradeInfo = Etcdserverpb_DowngradeInfo()
         }
-        (message.dbSize, message.dbSizeInUse) = (Int64(clamping: bytes.total), Int64(clamping: bytes.inUse))
-        (message.leader, message.raftTerm) = (status.leader, status.appliedTerm)
-        (message.raftIndex, message.raftAppliedIndex) = (status.commitIndex, status.appliedIndex)
+        message.dbSize = Int64(clamping: bytes.total)
+        message.dbSizeInUse = Int64(clamping: bytes.inUse)
+        message.leader = status.leader
+        message.raftTerm = status.appliedTerm
+        message.raftIndex = status.commitIndex
+        message.raftAppliedIndex = status.appliedIndex
         message.isLearner = context.replica.members.first { $0.id == status.memberID }?.isLearner ?? false
         if status.leader == 0 { message.errors.append(V3Error.noLeader.message) }
         if let fault = status.fault { message.errors.append(V3Error(fault).message) }
@@ -65,7 +68,8 @@ final class MaintenanceService {
         var message = Etcdserverpb_AlarmResponse()
         message.alarms = alarms.map { alarm in
             var member = Etcdserverpb_AlarmMember()
-            (member.memberID, member.alarm) = (alarm.member, alarm.kind == .noSpace ? .nospace : .corrupt)
+            member.memberID = alarm.member
+            member.alarm = alarm.kind == .noSpace ? .nospace : .corrupt
             return member
         }
         return message.encoded(header)

@@ -33,7 +33,10 @@ final class PagedRead {
     private var hasSent = false
 
     init(_ operation: Operation, _ context: ServiceContext, _ caller: Caller, _ consumer: any PageConsumer) {
-        (cursor, self.context, self.caller, self.consumer) = (caller.makeCursor(operation), context, caller, consumer)
+        cursor = caller.makeCursor(operation)
+        self.context = context
+        self.caller = caller
+        self.consumer = consumer
     }
 
     func start(isSerializable: Bool) {
@@ -63,7 +66,8 @@ final class PagedRead {
         let (page, revision) = try result.get()
         if case .restart = page.pieces.first {
             try consumer.reset()
-            (size, isMeasuring) = ((0, 0), false)
+            size = (0, 0)
+            isMeasuring = false
             return readNextPage()
         }
         guard context.authorizer.mayStillRead(caller, cursor.operation) else { throw .permissionDenied }
@@ -79,7 +83,8 @@ final class PagedRead {
 
     /// Returns the memory that the read needs with this page.
     private func addSize(of page: ReadPage) throws(V3Error) -> Int {
-        let (budget, earlierRanges) = (context.budget, size.ofEndedRanges)
+        let budget = context.budget
+        let earlierRanges = size.ofEndedRanges
         size.bytes = (consumer.isStream ? 0 : size.bytes) + (page.bytes + 32 * page.pieces.count) * caller.responseCopies
         for case .range(let found, let isLast) in page.pieces {
             // A small transaction can read the same keys thousands of times, whereas one range is no larger than the store.
@@ -107,7 +112,8 @@ final class PagedRead {
         isMeasuring = !page.isLast && !consumer.isStream && page.cursorBytes == 0
         if isMeasuring { return readNextPage() }
         _ = cursor.restart()
-        (size, admittedBytes) = ((0, 0), page.cursorBytes > 0 ? 2 * bytes : bytes)
+        size = (0, 0)
+        admittedBytes = page.cursorBytes > 0 ? 2 * bytes : bytes
         if caller.reserve(.response, admittedBytes, orLater: readNextPage) { readNextPage() }
     }
 }
@@ -119,7 +125,8 @@ final class UnaryReadResponse: PageConsumer {
     private var encoder: ReadEncoder?
 
     init(_ context: ServiceContext, _ completion: @escaping UnaryCompletion) {
-        (self.context, self.completion) = (context, completion)
+        self.context = context
+        self.completion = completion
     }
 
     var isStream: Bool { false }
@@ -149,7 +156,9 @@ final class RangeStreamCall: RequestStream, PageConsumer {
     private let pinDeadline: NIODeadline
 
     init(_ context: ServiceContext, _ caller: Caller, _ responseStream: any ResponseStream) {
-        (self.context, self.caller, self.responseStream) = (context, caller, responseStream)
+        self.context = context
+        self.caller = caller
+        self.responseStream = responseStream
         pinDeadline = context.loop.now + .seconds(30)
     }
 

@@ -100,7 +100,8 @@ final class SnapshotCall: RequestStream {
         guard let source, !isReading, responseStream.isWritable else { return }
         guard sentBytes < source.size else { return sendDigest() }
         isReading = true
-        let (offset, digest) = (sentBytes, digest)
+        let offset = sentBytes
+        let digest = digest
         let length = Int(min(UInt64(Self.chunkBytes), source.size - sentBytes))
         BackgroundPool.member.run(on: context.loop) { () throws -> (chunk: ByteBuffer, digest: SHA256) in
             let chunk = ByteBuffer(bytes: try source.read(offset, length))

@@ -190,7 +190,9 @@ final class WatchCall: RequestStream, GuardedCall {
         if let stream { context.kv.close(stream) }
         context.authorizer.watchGuard.remove(self)
         stream = nil
-        (watches, numbers, held) = ([:], [:], [:])
+        watches = [:]
+        numbers = [:]
+        held = [:]
     }
 
     // MARK: Permissions
@@ -275,7 +277,8 @@ extension WatchCall: MVCCWatchSink {
 
     /// Returns runs that each fit into a fragment.
     private func split<Element>(_ elements: ArraySlice<Element>, by size: (Element) -> Int) -> [ArraySlice<Element>] {
-        var (runs, rest) = ([ArraySlice<Element>](), elements)
+        var runs = [ArraySlice<Element>]()
+        var rest = elements
         while !rest.isEmpty {
             var bytes = Self.envelopeBytes
             let fitting = rest.prefix {

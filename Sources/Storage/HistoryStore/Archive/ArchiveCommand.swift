@@ -24,14 +24,17 @@ package struct ArchiveCommand: Sendable {
     /// - Parameter isInteractive: Whether the command shares the caller's terminal, so that it can ask for a passphrase and be
     ///   interrupted. It then has no time limit.
     package init(_ template: String, isInteractive: Bool = false) {
-        (self.template, self.isInteractive) = (template, isInteractive)
+        self.template = template
+        self.isInteractive = isInteractive
     }
 
     /// Replaces `%p`, `%f` and `%%` as PostgreSQL does. Any other `%` stays, so `date +%s` needs no escaping.
     ///
     /// The path becomes one word for the shell, whether or not the template has quotes around `%p`.
     package func text(path: String, name: String) -> String {
-        var (text, rest, quoting) = ("", template[...], ShellQuoting())
+        var text = ""
+        var rest = template[...]
+        var quoting = ShellQuoting()
         while let character = rest.popFirst() {
             quoting.advance(over: character)
             if character == "%", let replacement = rest.first.flatMap({ ["p": quoting.escape(path), "f": name, "%": "%"][$0] }) {
@@ -60,7 +63,8 @@ package struct ArchiveCommand: Sendable {
         defer { for end in ends { close(end) } }
         let pid = try spawn(text(path: Self.absolute(path), name: name), output: ends[1])
         let deadline = SuspendingClock.now + .seconds(seconds)
-        var (status, output) = (Int32(0), [UInt8]())
+        var status = Int32(0)
+        var output = [UInt8]()
         while true {
             let ended = waitpid(pid, &status, WNOHANG)
             guard ended >= 0 else { throw .failed("cannot wait for the command: \(FileOperations.errorText(errno))") }
@@ -93,7 +97,8 @@ package struct ArchiveCommand: Sendable {
 
     /// Starts a shell without the caller's descriptors and signal settings. Its own process group lets a timeout kill its children.
     private func spawn(_ text: String, output: Int32) throws(StorageError) -> pid_t {
-        var (actions, attributes) = (posix_spawn_file_actions_t(), posix_spawnattr_t())
+        var actions = posix_spawn_file_actions_t()
+        var attributes = posix_spawnattr_t()
         posix_spawn_file_actions_init(&actions)
         posix_spawnattr_init(&attributes)
         defer {
@@ -106,7 +111,8 @@ package struct ArchiveCommand: Sendable {
         where descriptor > STDERR_FILENO && fcntl(descriptor, F_GETFD) & FD_CLOEXEC == 0 {
             posix_spawn_file_actions_addclose(&actions, descriptor)
         }
-        var (none, all) = (sigset_t(), sigset_t())
+        var none = sigset_t()
+        var all = sigset_t()
         sigemptyset(&none)
         sigfillset(&all)
         posix_spawnattr_setsigmask(&attributes, &none)
@@ -130,7 +136,8 @@ private struct ShellQuoting {
     private var previous: Character?
 
     mutating func advance(over character: Character) {
-        let (last, inner) = (previous.take(), closers.last)
+        let last = previous.take()
+        let inner = closers.last
         if last == "\\" { return }
         if character == inner {
             closers.removeLast()

@@ -29,7 +29,8 @@ package struct ArchivePruning: Sendable {
             return
         }
         let limit = Int128(min(now, end.time)) - Int128(retention)
-        var (age, expired) = (Age(end: end.time), [HistoryPosition]())
+        var age = Age(end: end.time)
+        var expired = [HistoryPosition]()
         for base in try Self.basesInOrder(of: timeline, upTo: end.time).reversed() {
             age.goBack(to: base.time)
             if age.nanoseconds >= retention, base.time <= limit { expired.append(base) }
@@ -41,7 +42,10 @@ package struct ArchivePruning: Sendable {
             files = timeline.listed.filter { $0.precedes(base) }.sorted {
                 ($0.isBase ? 0 : 1, $0.end) < ($1.isBase ? 0 : 1, $1.end)
             }
-            if !files.isEmpty { (kept, basePath) = (base, try Self.restoreBase(at: base.index, of: timeline, progress)) }
+            if !files.isEmpty {
+                kept = base
+                basePath = try Self.restoreBase(at: base.index, of: timeline, progress)
+             }
         }
         // Such a file may not expire for years, so the operator has to know.
         if files.isEmpty, let young, young.time > end.time {
@@ -116,7 +120,9 @@ package struct ArchivePruning: Sendable {
 
         mutating func goBack(to earlier: Int64) {
             let interval = Int128(time) - Int128(earlier)
-            (time, total, longest) = (earlier, total + interval, max(longest, interval))
+            time = earlier
+            total = total + interval
+            longest = max(longest, interval)
         }
     }
 
@@ -125,7 +131,8 @@ package struct ArchivePruning: Sendable {
         throws(StorageError) -> String
     {
         do throws(StorageError) {
-            let (history, path) = (try timeline.open(index...index), try timeline.source.makeScratchPath())
+            let history = try timeline.open(index...index)
+            let path = try timeline.source.makeScratchPath()
             if let error = history.unreadable.first?.error { throw error }
             var replay = HistoryReplay(history: history, progress: progress)
             replay.cancellation = timeline.source.cancellation

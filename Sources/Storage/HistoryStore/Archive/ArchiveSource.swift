@@ -17,7 +17,8 @@ package final class ArchiveSource: @unchecked Sendable {
                 guard !name.hasSuffix(".zst"), let file = HistoryFile(extendedName: name) else { return name }
                 return name.hasPrefix(file.compressed.name) ? file.compressed.name : file.name
             }
-            (self.names, self.fetch) = (Set(original).sorted(), fetch)
+            self.names = Set(original).sorted()
+            self.fetch = fetch
         }
     }
 
@@ -33,7 +34,8 @@ package final class ArchiveSource: @unchecked Sendable {
             try trim(to: maxBytes)
             let path = try create()
             let size = FileOperations.size(path) ?? 0
-            (paths[key], bytes) = (path, bytes + size)
+            bytes = bytes + size
+            paths[key] = path
             order.append((key, size))
             return path
         }
@@ -64,8 +66,10 @@ package final class ArchiveSource: @unchecked Sendable {
         remote: Remote? = nil, scratchPrefix: String? = nil, maxSegmentBytes: Int = 32 << 20,
         cancellation: CancellationToken = CancellationToken()
     ) {
-        (self.remote, self.scratchPrefix) = (remote, scratchPrefix)
-        (self.maxSegmentBytes, self.cancellation) = (maxSegmentBytes, cancellation)
+        self.remote = remote
+        self.scratchPrefix = scratchPrefix
+        self.maxSegmentBytes = maxSegmentBytes
+        self.cancellation = cancellation
     }
 
     package var isRemote: Bool { remote != nil }
@@ -83,7 +87,8 @@ package final class ArchiveSource: @unchecked Sendable {
     /// An unused path in the scratch directory.
     func makeScratchPath() throws(StorageError) -> String {
         let directory = if let scratch { scratch } else { try ScratchDirectory(prefix: scratchPrefix) }
-        (scratch, scratchFiles) = (directory, scratchFiles + 1)
+        scratch = directory
+        scratchFiles = scratchFiles + 1
         return "\(directory.path)/\(scratchFiles)"
     }
 
@@ -99,7 +104,8 @@ package final class ArchiveSource: @unchecked Sendable {
     private func decompress(_ file: HistoryFile, at path: String) throws(StorageError) -> String {
         let (cache, maxBytes) = file.isBase ? (bases, 0) : (segments, maxSegmentBytes)
         return try cache.path(for: path, maxBytes: maxBytes) { () throws(StorageError) in
-            let (stored, copy) = (try fetch(file, at: path), try makeScratchPath())
+            let stored = try fetch(file, at: path)
+            let copy = try makeScratchPath()
             try BackupFile.reportingErrors(path, inPlaceOf: stored) { () throws(StorageError) in
                 try Zstd.decompress(stored, to: copy, cancellation)
             }

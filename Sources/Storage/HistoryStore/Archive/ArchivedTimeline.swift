@@ -37,7 +37,9 @@ package final class ArchivedTimeline {
     /// - Parameter path: A member's history directory may be given too.
     package init(_ path: String, source: ArchiveSource = ArchiveSource()) throws(StorageError) {
         let (directory, prefix) = Archive.locate(path)
-        (self.path, self.directory, self.source) = (path, directory, source)
+        self.path = path
+        self.directory = directory
+        self.source = source
         timeline = Archive.timeline(of: path)
         // `history` itself may be a link to another disk, or the path a link to it.
         let owner = [path, FileOperations.resolved(path)].compactMap(Self.owner(ofHistory:)).first
@@ -165,7 +167,8 @@ package final class ArchivedTimeline {
                 else { continue }
                 outline.restorable.append(RetainedWindow(start: first, end: end))
             }
-            (outline.timeline, outline.unreadable) = (timeline, unreadable(among: listed))
+            outline.timeline = timeline
+            outline.unreadable = unreadable(among: listed)
             guard failures.count == known else { continue }
             try requireOneTimeline()
             if failures.count == known { return outline }
@@ -188,7 +191,8 @@ package final class ArchivedTimeline {
     /// A member's segments overlap after a crash, but also if an old copy of its directory has continued the timeline differently.
     /// The highest index then need not be the newest state, so the last overlaps are checked.
     private func checkOverlaps() throws(StorageError) {
-        var (ends, overlaps) = ([MemberID: UInt64](), [UInt64]())
+        var ends = [MemberID: UInt64]()
+        var overlaps = [UInt64]()
         for file in files where !file.isBase {
             let end = ends[file.member] ?? 0
             if file.start < end { overlaps.append(min(end, file.end)) }
@@ -205,7 +209,8 @@ package final class ArchivedTimeline {
     {
         if let whole { return whole }
         let touching = listed.filter { $0.start <= range.upperBound && $0.end >= range.lowerBound }
-        var (items, snapshots) = ([SegmentCatalog.Item](), [BaseSnapshot]())
+        var items = [SegmentCatalog.Item]()
+        var snapshots = [BaseSnapshot]()
         for (number, file) in touching.enumerated() where !file.isBase {
             progress?("reading the archive", UInt64(number), UInt64(touching.count))
             if try load(file), let item = segments[file] { items.append(item) }
@@ -231,7 +236,8 @@ package final class ArchivedTimeline {
         -> HistoryDirectory
     {
         if let whole { return whole }
-        var (start, end) = (range.lowerBound, range.upperBound)
+        var start = range.lowerBound
+        var end = range.upperBound
         if let run = runs.last(where: { $0.start <= start }), start <= run.end {
             var base: UInt64?
             for file in run.files.reversed() where base == nil && file.isBase && file.start <= start {
@@ -300,7 +306,8 @@ package final class ArchivedTimeline {
             var chain: [HistoryFile] = []
             for file in files where !file.isBase && file.end > chain.last?.end ?? 0 { chain.append(file) }
             guard !chain.isEmpty else { return [] }
-            var (found, pending) = ([Boundary](), [(0, chain.count - 1)])
+            var found = [Boundary]()
+            var pending = [(0, chain.count - 1)]
             while let (low, high) = pending.popLast() {
                 guard let before = try header(of: chain[low]), let after = try header(of: chain[high]) else {
                     // Skips a series of unreadable files in one round.

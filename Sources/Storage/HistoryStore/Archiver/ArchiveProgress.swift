@@ -35,11 +35,14 @@ struct ArchiveProgress: Equatable {
     mutating func add(_ item: HistoryItem, wallTime: Int64) {
         if item.file.isBase || baseTime == 0 { baseTime = wallTime }
         if item.file.isBase {
-            (baseTimeline, base) = (item.timeline, item.end)
+            baseTimeline = item.timeline
+            base = item.end
             return
         }
         if item.timeline != timeline || item.start > end { start = item.start }
-        (timeline, end, endTime) = (item.timeline, item.end, item.range.end.time)
+        timeline = item.timeline
+        end = item.end
+        endTime = item.range.end.time
         isStandby = false
     }
 
@@ -49,7 +52,9 @@ struct ArchiveProgress: Equatable {
         isStandby = true
         // After a gap, this member's own base snapshot may be the earlier one, and so restore more.
         guard isRestorable, let index = substitutes.first(where: \.isBase)?.end, index > base else { return }
-        (baseTimeline, base, baseTime) = (timeline, index, wallTime)
+        baseTimeline = timeline
+        base = index
+        baseTime = wallTime
     }
 
     /// Whether the base snapshots of other members are enough.
@@ -95,9 +100,16 @@ struct ArchiveProgress: Equatable {
         guard numbers.count == 11, numbers.allSatisfy({ $0 >= 0 }), numbers[10] == Self.checksum(numbers.dropLast(), key) else {
             return
         }
-        (timeline, start, end, endTime) = (UInt32(clamping: numbers[0]), UInt64(numbers[1]), UInt64(numbers[2]), numbers[3])
-        (baseTimeline, base, baseTime) = (UInt32(clamping: numbers[4]), UInt64(numbers[5]), numbers[6])
-        (isStandby, skippedBase, firstEntry) = (numbers[7] != 0, UInt64(numbers[8]), UInt64(numbers[9]))
+        timeline = UInt32(clamping: numbers[0])
+        start = UInt64(numbers[1])
+        end = UInt64(numbers[2])
+        endTime = numbers[3]
+        baseTimeline = UInt32(clamping: numbers[4])
+        base = UInt64(numbers[5])
+        baseTime = numbers[6]
+        isStandby = numbers[7] != 0
+        skippedBase = UInt64(numbers[8])
+        firstEntry = UInt64(numbers[9])
     }
 
     func store(at path: String, key: String) throws(StorageError) {

@@ -59,7 +59,11 @@ package final class Archiver {
         _ directory: DataDirectory, _ settings: HistorySettings, writer: HistoryWriter, logEnd: Index, lock: StateFileLock,
         host: ArchiverHost
     ) {
-        (self.settings, self.writer, self.logEnd, self.host, volume) = (settings, writer, logEnd.value, host, directory.member)
+        self.settings = settings
+        self.writer = writer
+        self.logEnd = logEnd.value
+        self.host = host
+        volume = directory.member
         transfer = directory.transfer
         foundingMark = MarkerFile.founding.path(in: directory)
         memberDirectory = FilePresence([directory.member])
@@ -194,7 +198,8 @@ package final class Archiver {
     }
 
     private func startBaseIfDue(_ progress: HistoryWriter.Progress, at time: ArchiverTime) {
-        let (contents, now) = (inventory.contents, time.monotonic)
+        let contents = inventory.contents
+        let now = time.monotonic
         guard baseMaker.mayStart(at: now) else { return }
         let bytes = baseMaker.expectedBytes(inUse: progress.stateBytes)
         let needed = HistoryBudget.bytesNeeded(forBase: bytes)
@@ -223,11 +228,13 @@ package final class Archiver {
 
     private func updateStatus(_ progress: HistoryWriter.Progress, at time: ArchiverTime) {
         let contents = inventory.contents
-        (status.window, status.bytes, status.allowedBytes) = (contents.window(), inventory.bytes, budget.allowedBytes)
-        (status.gaps, status.failures) = (progress.interruptions, inventory.failures + baseMaker.failures)
-        (status.baseIndex, status.baseTime) = (
-            contents.bases.last?.start, contents.bases.last.map { time.wall(of: $0.writtenAt) }
-        )
+        status.window = contents.window()
+        status.bytes = inventory.bytes
+        status.allowedBytes = budget.allowedBytes
+        status.gaps = progress.interruptions
+        status.failures = inventory.failures + baseMaker.failures
+        status.baseIndex = contents.bases.last?.start
+        status.baseTime = contents.bases.last.map { time.wall(of: $0.writtenAt) }
         let archived = shippers.filter { $0.progress.base > 0 }.map(\.progress.baseTime).min()
         status.backupTime = baseMaker.lastMadeAt.map(time.wall(of:)) ?? status.baseTime ?? archived
         status.destinations = shippers.map { $0.status(contents, staged: baseMaker.staged, at: time.monotonic) }

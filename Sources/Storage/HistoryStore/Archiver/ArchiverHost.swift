@@ -20,7 +20,12 @@ package struct ArchiverHost {
     package init(
         start: @escaping (ArchiverWork) -> Void, runCommand: @escaping Command, freeze: @escaping Freeze = { _ in nil },
         report: @escaping (ArchiverEvent) -> Void
-    ) { (self.start, self.runCommand, self.freeze, self.report) = (start, runCommand, freeze, report) }
+    ) {
+        self.start = start
+        self.runCommand = runCommand
+        self.freeze = freeze
+        self.report = report
+     }
 }
 
 /// The clocks at one step of the archiver.
@@ -29,7 +34,10 @@ package struct ArchiverTime: Sendable {
     /// Nanoseconds since 1970 UTC.
     package let wall: Int64
 
-    package init(monotonic: MonotonicTime, wall: Int64) { (self.monotonic, self.wall) = (monotonic, wall) }
+    package init(monotonic: MonotonicTime, wall: Int64) {
+        self.monotonic = monotonic
+        self.wall = wall
+     }
 
     /// Converts a past time. One in the future counts as now, so that a wrong clock cannot keep a file forever.
     func monotonic(of past: Int64) -> MonotonicTime { monotonic - max(0, wall - max(0, past)) }

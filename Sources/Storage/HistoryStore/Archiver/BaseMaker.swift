@@ -54,9 +54,11 @@ struct BaseMaker {
     private(set) var lastMadeAt: MonotonicTime?
 
     init(_ directory: DataDirectory, archive: String?, identity: Identity, lock: StateFileLock, host: ArchiverHost) {
-        (stateDatabase, history, self.identity, self.lock, self.host) = (
-            directory.stateDatabase, directory.history, identity, lock, host
-        )
+        stateDatabase = directory.stateDatabase
+        history = directory.history
+        self.identity = identity
+        self.lock = lock
+        self.host = host
         historyPath = directory.history + "/base.next"
         let name = "/base-\(identity.member).next"
         transferPath = directory.transfer + name
@@ -109,7 +111,8 @@ struct BaseMaker {
     {
         let source = try copy.open()
         defer { source.close() }
-        var (position, timeline) = (StateMark.origin.position, Timeline.unassigned)
+        var position = StateMark.origin.position
+        var timeline = Timeline.unassigned
         try frozen.withReader(cancellation) { (reader) throws(StorageError) in
             position = StateMark(try reader.state()).position
             timeline = try reader.timeline()

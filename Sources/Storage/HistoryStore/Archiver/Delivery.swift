@@ -123,7 +123,8 @@ struct Delivery: Sendable {
         throws(StorageError)
     {
         try FileOperations.makeDurableDirectory(directory)
-        let (target, partial) = (directory + "/" + archived.name, partialPath(in: directory))
+        let target = directory + "/" + archived.name
+        let partial = partialPath(in: directory)
         defer { try? FileOperations.remove(partial) }
         let segment = try openSource(cancellation)
         for file in files where !file.isBase && !file.isOpen && file.start < item.end && file.end > item.start {
@@ -167,7 +168,8 @@ struct Delivery: Sendable {
             try command(item.path, flatName, cancellation)
         } else {
             _ = try openSource(cancellation)
-            let (copy, partial) = (staging + "/" + archived.name, partialPath(in: staging))
+            let copy = staging + "/" + archived.name
+            let partial = partialPath(in: staging)
             defer { for path in [copy, partial] { try? FileOperations.remove(path) } }
             try FileOperations.makeDurableDirectory(staging, withParents: false)
             try Zstd.compress(item.path, to: partial, cancellation)
@@ -235,9 +237,11 @@ struct Delivery: Sendable {
 
     /// Another member's file need only have the same entry. If that member had a wrong state, the archive needs this copy most.
     private func agrees(_ segment: Segment, with other: Segment) throws(StorageError) -> Bool {
-        let (end, otherEnd) = (segment.header.end, other.header.end)
+        let end = segment.header.end
+        let otherEnd = other.header.end
         let index = min(end.index, otherEnd.index)
-        let (ours, theirs) = (try segment.position(at: index), try other.position(at: index))
+        let ours = try segment.position(at: index)
+        let theirs = try other.position(at: index)
         guard other.header.file.member == item.file.member else {
             return ours.term == theirs.term && ours.position.time == theirs.position.time
         }

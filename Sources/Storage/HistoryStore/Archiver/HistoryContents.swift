@@ -22,8 +22,13 @@ package struct HistoryItem: Equatable, Sendable {
         writtenAt: MonotonicTime,
         createdAt: MonotonicTime? = nil
     ) {
-        (self.file, self.path, self.range, self.timeline, self.bytes) = (file, path, range, timeline, bytes)
-        (self.writtenAt, self.createdAt) = (writtenAt, createdAt ?? writtenAt)
+        self.file = file
+        self.path = path
+        self.range = range
+        self.timeline = timeline
+        self.bytes = bytes
+        self.writtenAt = writtenAt
+        self.createdAt = createdAt ?? writtenAt
     }
 
     var start: UInt64 { range.start.index }
@@ -67,7 +72,8 @@ package struct HistoryContents: Sendable {
 
     /// Records the present state, and gives the files from before the first entry of a timeline that timeline's number.
     package mutating func update(state: HistoryPosition, timeline: UInt32) {
-        (self.state, self.timeline) = (state, timeline)
+        self.state = state
+        self.timeline = timeline
         for offset in segments.indices where segments[offset].timeline == Timeline.unassigned {
             segments[offset].timeline = self.timeline(after: segments[offset].end)
         }
@@ -136,7 +142,10 @@ package struct HistoryContents: Sendable {
         assert(Self.isOrdered(self.segments) && Self.isOrdered(self.bases), "history: the oldest file comes first")
         let lastBase = self.bases.last?.start ?? 0
         let expirable = awaitsBase && lastBase >= window().start.index ? lastBase : .max
-        var (segments, bases, bytes, removed) = (self.segments[...], self.bases[...], self.bytes + otherBytes, [HistoryItem]())
+        var segments = self.segments[...]
+        var bases = self.bases[...]
+        var bytes = self.bytes + otherBytes
+        var removed = [HistoryItem]()
         func remove(_ item: HistoryItem, isExpired: Bool) -> Bool {
             let mustGo =
                 switch shipping(item) {

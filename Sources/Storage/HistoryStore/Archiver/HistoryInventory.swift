@@ -34,7 +34,9 @@ struct HistoryInventory {
     private var listedAt: MonotonicTime?
 
     init(_ writer: HistoryWriter, logEnd: UInt64, report: @escaping (ArchiverEvent) -> Void) {
-        (self.writer, self.logEnd, self.report) = (writer, logEnd, report)
+        self.writer = writer
+        self.logEnd = logEnd
+        self.report = report
     }
 
     /// False while `contents` lacks a file, so that a gap in it may be none.
@@ -80,9 +82,11 @@ struct HistoryInventory {
             isListingFailing = true
             return
         }
-        (listedAt, isListingFailing) = (time.monotonic, false)
+        listedAt = time.monotonic
+        isListingFailing = false
         let files = names.compactMap(HistoryFile.init(name:)).filter { !$0.isOpen }
-        let (present, known) = (Set(files), Set((contents.segments + contents.bases).map(\.file) + unread.map(\.file)))
+        let present = Set(files)
+        let known = Set((contents.segments + contents.bases).map(\.file) + unread.map(\.file))
         contents.remove { !$0.isOpen && !present.contains($0) }
         unread += files.filter { !known.contains($0) }.map { Unread(file: $0, foundAt: time.monotonic, createdAt: nil) }
     }

@@ -16,7 +16,10 @@ struct Pruner {
 
     init?(archive: String?, retention: Int64, identity: Identity, host: ArchiverHost) {
         guard let archive, retention > 0 else { return nil }
-        (self.archive, self.retention, self.identity, self.host) = (archive, retention, identity, host)
+        self.archive = archive
+        self.retention = retention
+        self.identity = identity
+        self.host = host
     }
 
     mutating func step(_ progress: ArchiveProgress, at time: ArchiverTime) {

@@ -7,10 +7,12 @@ struct SegmentAges {
     private var ages: [Int64: Int64] = [:]
 
     init(modified: [Int64], now: Int64, maxPause: Int64) {
-        var (later, age) = (max(now, 0), Int64(0))
+        var later = max(now, 0)
+        var age = Int64(0)
         for time in modified.sorted(by: >) where time < later {
             age += min(later - max(time, 0), maxPause)
-            (ages[time], later) = (age, max(time, 0))
+            ages[time] = age
+            later = max(time, 0)
         }
     }
 

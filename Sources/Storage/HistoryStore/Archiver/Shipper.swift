@@ -56,7 +56,10 @@ final class Shipper {
     init(
         _ destination: Destination, _ settings: HistorySettings, directory: DataDirectory, identity: Identity, host: ArchiverHost
     ) {
-        (self.destination, self.settings, self.identity, self.host) = (destination, settings, identity, host)
+        self.destination = destination
+        self.settings = settings
+        self.identity = identity
+        self.host = host
         status = ArchiverStatus.Destination(name: { if case .directory = destination { "dir" } else { "command" } }())
         transfer = directory.transfer
         progressPath = "\(directory.history)/archive-\(status.name).progress"
@@ -98,7 +101,9 @@ final class Shipper {
 
     /// Treats the destination as a new one.
     private func startOver(after index: UInt64) {
-        (progress, receipts, tail) = (ArchiveProgress(), [], nil)
+        progress = ArchiveProgress()
+        receipts = []
+        tail = nil
         progress.firstEntry = index + 1
         store()
     }
@@ -178,7 +183,10 @@ final class Shipper {
             isPostponed = false
             switch result {
             case .success(.archived(let substitutes, let tail)):
-                if let tail, !delivery.item.file.isBase { (self.tail, peers.separate) = (tail, tail.separate) }
+                if let tail, !delivery.item.file.isBase {
+                    peers.separate = tail.separate
+                    self.tail = tail
+                 }
                 record(delivery.item, substitutes: substitutes, at: time)
             case .success(.filesMissing(let path)):
                 status.failures += 1
@@ -331,7 +339,9 @@ final class Shipper {
     func status(_ contents: HistoryContents, staged: HistoryItem?, at now: MonotonicTime) -> ArchiverStatus.Destination
     {
         var status = status
-        (status.index, status.time, status.isRestorable) = (progress.end, progress.endTime, progress.isRestorable)
+        status.index = progress.end
+        status.time = progress.endTime
+        status.isRestorable = progress.isRestorable
         status.baseIndex = progress.base
         status.lag = next(contents, staged: staged).map { now - $0.createdAt }.max() ?? 0
         return status

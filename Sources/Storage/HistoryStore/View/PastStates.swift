@@ -26,7 +26,9 @@ package final class PastStates {
         private var reader: StateReader?
 
         init(index: UInt64, isBase: Bool = false, open: (() throws(StorageError) -> StateReader)?) {
-            (self.index, self.isBase, self.open) = (index, isBase, open)
+            self.index = index
+            self.isBase = isBase
+            self.open = open
         }
 
         var isEmpty: Bool { open == nil }
@@ -42,7 +44,10 @@ package final class PastStates {
     package private(set) var failures: [StorageError] = []
     private var anchors: [Anchor]
 
-    init(_ changes: RecordedHistory, anchors: [Anchor]) { (self.changes, self.anchors) = (changes, anchors) }
+    init(_ changes: RecordedHistory, anchors: [Anchor]) {
+        self.changes = changes
+        self.anchors = anchors
+     }
 
     /// Visits the selected keys that exist at `index`, in byte order. No lock of a segment is held while `body` runs.
     ///
@@ -115,7 +120,10 @@ private struct PagedKeys<Failure: Error> {
     private var items = 4
 
     init(_ selection: KeySelection, maxItems: Int, fetch: @escaping (KeySelection, PageLimit) throws(Failure) -> KeyPage) {
-        (self.selection, self.maxItems, self.fetch, next) = (selection, maxItems, fetch, selection.range.start)
+        self.selection = selection
+        self.maxItems = maxItems
+        self.fetch = fetch
+        next = selection.range.start
     }
 
     /// The first key that is not less than `start`.
@@ -127,7 +135,8 @@ private struct PagedKeys<Failure: Error> {
             if !isSkipping { items = min(items * 4, maxItems) }
             let limit = PageLimit(items: items, bytes: 32 << 20)
             let fetched = try fetch(selection.resuming(at: isSkipping ? start : resume), limit)
-            (page, next) = (fetched.keys[...], fetched.next)
+            page = fetched.keys[...]
+            next = fetched.next
         }
     }
 }

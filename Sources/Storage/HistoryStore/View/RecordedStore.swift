@@ -70,7 +70,8 @@ package struct RecordedStore {
             try LogReplay.run(reader.log, recorder.machine, upTo: reader.committed, progress: progress)
             return try recorder.finish(as: reader.log.identity)
         }
-        let (committed, last) = (reader.committed.value, reader.tail.position.index.value)
+        let committed = reader.committed.value
+        let last = reader.tail.position.index.value
         var tail: SegmentCatalog.Item?
         do throws(StorageError) {
             // The segments are listed after the state database was opened, so they reach at least as far.
@@ -162,7 +163,9 @@ private struct TailRecorder {
     init(_ reader: StateReader) throws(StorageError) {
         let machine = try StateMachine(reader: reader, maxV2Events: StateReader.defaultMaxV2Events)
         machine.isRecording = true
-        (self.machine, self.reader, start) = (machine, reader, StateMark(machine.state))
+        self.machine = machine
+        self.reader = reader
+        start = StateMark(machine.state)
     }
 
     /// Nil if no entry was applied.

@@ -67,7 +67,9 @@ package struct ImportRehearsal {
     private init(finishing files: InPlaceImport, at site: ImportSite, startedAt start: ContinuousClock.Instant)
         throws(StorageError)
     {
-        (vote, conversion, stateBytes) = (files.vote, start.duration(to: .now), site.convertedBytes)
+        vote = files.vote
+        conversion = start.duration(to: .now)
+        stateBytes = site.convertedBytes
         var elected = files.vote
         elected.force()
         guard let source = elected.source else { preconditionFailure("a forced vote has a source") }

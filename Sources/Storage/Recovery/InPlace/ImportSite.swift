@@ -8,7 +8,8 @@ package struct ImportSite {
 
     /// - Parameter walDirectory: etcd's `--wal-dir`.
     package init(_ directory: DataDirectory, walDirectory: String?) {
-        (self.directory, self.walDirectory) = (directory, walDirectory)
+        self.directory = directory
+        self.walDirectory = walDirectory
     }
 
     var wal: String { walDirectory ?? directory.member + "/wal" }
@@ -18,7 +19,8 @@ package struct ImportSite {
     package var problems: [StorageError] {
         var problems: [StorageError] = []
         func reject(_ text: String) { problems.append(.rejected(text)) }
-        let (member, kept) = (directory.member, directory.etcdOriginal + "/member")
+        let member = directory.member
+        let kept = directory.etcdOriginal + "/member"
         if FileOperations.kind(kept) != nil {
             reject("\(kept) is left from an earlier import; move it out of \(directory.path), and start again")
         }

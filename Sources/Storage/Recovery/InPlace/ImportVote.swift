@@ -67,7 +67,11 @@ package struct ImportVote: Codable, Equatable, Sendable {
     package private(set) var source: Source?
 
     package init(cluster: UInt64, member: UInt64, log: Log, memberIDs: [UInt64]) {
-        (self.cluster, self.member, self.log, self.memberIDs, candidate) = (cluster, member, log, memberIDs, member)
+        self.cluster = cluster
+        self.member = member
+        self.log = log
+        self.memberIDs = memberIDs
+        candidate = member
     }
 
     /// Raft's order of logs (thesis §3.6.1). Among equal logs, the one with the least to replay is first.

@@ -72,9 +72,11 @@ package final class InPlaceImport {
         let wal = site.wal
         let etcd = try EtcdImport(directory.path, skipsDigest: false, walDirectory: wal)
         let (vote, systemKeys) = try etcd.survey()
-        let (member, resolved) = (FileOperations.resolved(directory.member) + "/", FileOperations.resolved(wal))
+        let member = FileOperations.resolved(directory.member) + "/"
+        let resolved = FileOperations.resolved(wal)
         record = Record(vote: vote, wal: resolved.hasPrefix(member) ? String(resolved.dropFirst(member.count)) : resolved)
-        (self.etcd, members) = (etcd, systemKeys.members + systemKeys.removedMembers)
+        self.etcd = etcd
+        members = systemKeys.members + systemKeys.removedMembers
         record.vote.isBinding = false
         abandon()
         if let problem = site.spaceProblem() { throw problem }
@@ -160,7 +162,8 @@ package final class InPlaceImport {
         }
         try removeStateDatabase()
         _ = try convert(etcd, in: directory.member)
-        (self.etcd, members) = (etcd, systemKeys.members + systemKeys.removedMembers)
+        self.etcd = etcd
+        members = systemKeys.members + systemKeys.removedMembers
     }
 
     /// The remedy for an import that cannot finish.
@@ -214,7 +217,8 @@ package final class InPlaceImport {
             if members[position].id == identity.member { members[position].isLearner = false }
         }
         var options = BackupFile.RestoreOptions(identity: identity, members: members)
-        (options.clusterVersion, options.minTerm) = (clusterVersion, Term(source.term))
+        options.clusterVersion = clusterVersion
+        options.minTerm = Term(source.term)
         _ = try BackupFile.restore(directory.member + "/" + Self.backupName, into: directory, as: options)
     }
 
@@ -223,7 +227,8 @@ package final class InPlaceImport {
         try FileOperations.remove(directory.member + "/" + Self.backupName)
         record.isFinished = true
         try Self.write(record, to: directory.importRecord)
-        (etcd, hashes) = (nil, RevisionHashes())
+        etcd = nil
+        hashes = RevisionHashes()
     }
 
     /// Whether this member has received none of the source's state yet.

@@ -155,7 +155,8 @@ package struct LogScrub {
             }
         }
         assert(position >= verified, "scrub: a pass never goes back")
-        (verified, end) = (position, last)
+        verified = position
+        end = last
         return position >= last
     }
 }

@@ -115,7 +115,8 @@ package final class StateRepair {
         guard let recorded = (log.compactionPoint == .origin ? history.windows : history.restorable).last?.end.index else {
             throw .rejected("the log was compacted, and \(directory.history) has no base snapshot")
         }
-        let (contents, cancellation) = (try LogContents(log.connection), CancellationToken())
+        let contents = try LogContents(log.connection)
+        let cancellation = CancellationToken()
         var replay = HistoryReplay(history: history, log: contents) { _, _, _ in if isCancelled() { cancellation.cancel() } }
         replay.cancellation = cancellation
         // The server applies the later entries itself, so that the history has no gap.

@@ -109,7 +109,8 @@ private struct BTreePage {
     /// The part of a payload that is stored in the cell rather than in overflow pages.
     func localBytes(of size: Int) -> Int {
         let usable = PageFile.usableBytes
-        let (most, least) = (hasRowIDs ? usable - 35 : (usable - 12) * 64 / 255 - 23, (usable - 12) * 32 / 255 - 23)
+        let most = hasRowIDs ? usable - 35 : (usable - 12) * 64 / 255 - 23
+        let least = (usable - 12) * 32 / 255 - 23
         guard size > most else { return size }
         let fitting = least + (size - least) % (usable - 4)
         return fitting <= most ? fitting : least
@@ -121,7 +122,10 @@ private struct RecordCursor {
     private let bytes: [UInt8]
     private(set) var offset: Int
 
-    init(_ bytes: [UInt8], at offset: Int) { (self.bytes, self.offset) = (bytes, offset) }
+    init(_ bytes: [UInt8], at offset: Int) {
+        self.bytes = bytes
+        self.offset = offset
+     }
 
     mutating func varint() -> Int64? {
         var value: Int64 = 0
@@ -144,7 +148,8 @@ private struct RecordCursor {
     static func decode(_ payload: [UInt8]) -> [SQLValue]? {
         var header = RecordCursor(payload, at: 0)
         guard let end = header.varint().map(Int.init), (0...payload.count).contains(end) else { return nil }
-        var (body, values) = (RecordCursor(payload, at: end), [SQLValue]())
+        var body = RecordCursor(payload, at: end)
+        var values = [SQLValue]()
         while header.offset < end {
             guard let type = header.varint().map(Int.init), let value = body.value(ofType: type) else { return nil }
             values.append(value)

@@ -33,13 +33,18 @@ final class PageFile {
         walOffsets = committed?.offsets ?? [:]
         pageCount = committed?.count ?? UInt32(clamping: max(1, (FileOperations.size(path) ?? 0) / PageFile.pageBytes))
         isPageCountExact = committed != nil
-        (database, wal) = (open(path, O_RDONLY | O_CLOEXEC), open(path + "-wal", O_RDONLY | O_CLOEXEC))
+        database = open(path, O_RDONLY | O_CLOEXEC)
+        wal = open(path + "-wal", O_RDONLY | O_CLOEXEC)
         let header = page(1)
-        if committed == nil, let header { (pageCount, isPageCountExact) = (header.bigEndian(at: 28, count: 4), true) }
+        if committed == nil, let header {
+            pageCount = header.bigEndian(at: 28, count: 4)
+            isPageCountExact = true
+         }
         // Bounds the search of the pointer map if the stated size is false.
         let available = UInt32(clamping: (FileOperations.size(path) ?? 0) / PageFile.pageBytes + walOffsets.count + 1)
         if pageCount > available {
-            (pageCount, isPageCountExact) = (max(available, min(pageCount, walOffsets.keys.max() ?? 0)), false)
+            pageCount = max(available, min(pageCount, walOffsets.keys.max() ?? 0))
+            isPageCountExact = false
         }
         hasPointerMap = header.map { $0.bigEndian(at: 52, count: 4) != 0 } ?? (page(2)?.first == PointerType.root)
     }
@@ -77,8 +82,10 @@ final class PageFile {
 
     private lazy var pointerMap: (children: [UInt32: [UInt32]], isComplete: Bool) = {
         guard hasPointerMap else { return ([:], false) }
-        let (entries, layout) = (PageFile.usableBytes / 5, PageLayout(pageBytes: PageFile.pageBytes))
-        var (children, isComplete) = ([UInt32: [UInt32]](), isPageCountExact)
+        let entries = PageFile.usableBytes / 5
+        let layout = PageLayout(pageBytes: PageFile.pageBytes)
+        var children = [UInt32: [UInt32]]()
+        var isComplete = isPageCountExact
         for start in stride(from: 2, to: Int(pageCount), by: entries + 1) {
             let number = layout.mapPage(of: start)
             assert(

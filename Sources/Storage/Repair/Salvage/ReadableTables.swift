@@ -70,7 +70,9 @@ final class ReadableTables {
     private func copy(_ table: String, _ root: UInt32, _ walker: BTreeWalker, onRow: () -> Void) throws(StorageError) {
         let columns = try connection.prepare("PRAGMA table_info(\(table))").mapRows { $0.text(1) }
         let sql = "INSERT INTO \(table) VALUES (\(columns.map { _ in "?" }.joined(separator: ",")))"
-        var (gaps, last, isInGap): ([Gap], [SQLValue]?, Bool) = ([], nil, false)
+        var gaps: [Gap] = []
+        var last: [SQLValue]? = nil
+        var isInGap: Bool = false
         try walker.walk(root) { (row) throws(StorageError) in
             onRow()
             guard let row, row.count == columns.count, try insert(row, sql) else {
@@ -79,7 +81,9 @@ final class ReadableTables {
                 return
             }
             if isInGap { gaps[gaps.count - 1].before = Array(row.prefix(2)) }
-            (last, isInGap, hasRows) = (Array(row.prefix(2)), false, true)
+            last = Array(row.prefix(2))
+            isInGap = false
+            hasRows = true
         }
         gapsByTable[table] = gaps
     }
@@ -118,7 +122,8 @@ final class ReadableTables {
     private static func rootPages(_ walker: BTreeWalker, format: Int) throws(StorageError) -> (
         roots: [String: UInt32], isComplete: Bool
     ) {
-        var (roots, isComplete) = ([String: UInt32](), true)
+        var roots = [String: UInt32]()
+        var isComplete = true
         try walker.walk(1) { row in
             guard let row, row.count == 5, let root = row[3].integer else {
                 isComplete = false

@@ -45,7 +45,8 @@ extension [LostRange] {
     /// Binary search in the ordered ranges of one store.
     func cover(_ key: [UInt8]) -> Bool {
         assert(first?.space == last?.space, "salvage: each store has its own order of keys")
-        var (low, high) = (0, count)
+        var low = 0
+        var high = count
         while low < high {
             let middle = (low + high) / 2
             if let end = self[middle].before, !self[middle].precedes(key, end) { low = middle + 1 } else { high = middle }

@@ -47,7 +47,8 @@ final class SalvagedKeys {
             WHERE key NOT IN (SELECT key FROM newest) AND key NOT IN (SELECT key FROM deleted) ORDER BY change
             """
         ) { (row) throws(StorageError) in
-            let (key, exists) = (row.bytes(1), row.integer(5) != 0)
+            let key = row.bytes(1)
+            let exists = row.integer(5) != 0
             guard row.integer(0) >= firstReliable else { return try recordName(key, in: .v3, exists: exists) }
             guard ranges[.v3, default: []].cover(key) else { return }
             let state = KeyState(
@@ -119,8 +120,12 @@ final class SalvagedKeys {
             let space: KeySpace = row.integer(0) == 2 ? .v2 : .v3
             var state = KeyState(value: row.bytes(7), created: row.integer(2), modified: row.integer(3))
             switch space {
-            case .v3: (state.version, state.lease) = (row.integer(4), row.integer(5))
-            case .v2: (state.isDirectory, state.expiration) = (row.integer(4) != 0, row.optionalInteger(5))
+            case .v3:
+                state.version = row.integer(4)
+                state.lease = row.integer(5)
+            case .v2:
+                state.isDirectory = row.integer(4) != 0
+                state.expiration = row.optionalInteger(5)
             }
             try body(space, row.bytes(1), state)
         }
@@ -128,7 +133,8 @@ final class SalvagedKeys {
 
     /// Compares the keys with a recorded state hash. If they match, no key is missing, whichever pages were lost.
     func confirm(_ expected: StateHash, progress: ProgressReport?) throws(StorageError) -> Bool {
-        var (hash, count) = (StateHash(), UInt64(0))
+        var hash = StateHash()
+        var count = UInt64(0)
         try forEachKey(where: "true") { space, key, state in
             count += 1
             progress?("verifying keys", count, nil)
@@ -186,7 +192,8 @@ final class SalvagedKeys {
     /// Marks the keys that an entry which was not applied may have changed.
     func markOutdated(_ keys: KeySelection) throws(StorageError) {
         let insert = "INSERT OR IGNORE INTO lost SELECT api, key, 'outdated' FROM salvaged WHERE api = ?1 AND key >= ?2"
-        let (space, start) = (keys.space, keys.range.start)
+        let space = keys.space
+        let start = keys.range.start
         if keys.range.end == .single || keys.subtree != nil {
             try run("INSERT OR IGNORE INTO lost VALUES (?, ?, 'outdated')", space, start)
         }

@@ -25,10 +25,13 @@ struct SalvagedMetadata {
 
     /// - Parameter isVerified: Whether the readable rows match `StateChecksum`, so that the unreadable pages held none.
     init(_ tables: ReadableTables, _ reader: StateReader, isVerified: Bool) throws(StorageError) {
-        (access, members) = (try reader.access(), try reader.members())
-        (leases, format) = (try reader.leaseTTLs(), tables.format)
+        access = try reader.access()
+        members = try reader.members()
+        leases = try reader.leaseTTLs()
+        format = tables.format
         guard !isVerified else { return }
-        (hasAllMembers, hasAllLeases) = (tables.isComplete("members"), tables.isComplete("leases"))
+        hasAllMembers = tables.isComplete("members")
+        hasAllLeases = tables.isComplete("leases")
         hasAllV2Access = tables.isComplete("v2_auth", "v2_users", "v2_user_roles", "v2_roles", "v2_role_permissions")
         hasAllV3Access = tables.isComplete("v3_auth", "v3_users", "v3_user_roles", "v3_roles", "v3_role_permissions")
         // Authentication cannot be enabled without a root user. If it can have been, and the switch is lost, it is on.

@@ -53,7 +53,10 @@ package final class StateSalvage {
         _ file: String, log: LogContents?, history: RecordedHistory?, verifiesPages: Bool = true, scratch: String,
         progress: ProgressReport?
     ) throws(StorageError) {
-        (self.file, self.log, self.history, self.progress) = (file, log, history, progress)
+        self.file = file
+        self.log = log
+        self.history = history
+        self.progress = progress
         tables = try ReadableTables(of: file, verifiesPages: verifiesPages, scratch: scratch, progress: progress)
         progress?("collecting keys", 0, nil)
         keys = try SalvagedKeys(tables)
@@ -63,10 +66,12 @@ package final class StateSalvage {
         isMetadataVerified = isVerified
         try tables.connection.execute("UPDATE state SET checksum = NULL")
         let stored = try? reader.state()
-        (mark, isMarkExact) = (StateMark(stored ?? StateMetadata()), stored != nil)
+        mark = StateMark(stored ?? StateMetadata())
+        isMarkExact = stored != nil
         metadata.ttlClockOffset = stored?.ttlClockOffset ?? 0
         if stored == nil { try estimateMark() }
-        (report.corruptPages, report.stored) = (tables.corruptPages, isMarkExact ? Index(mark.index) : nil)
+        report.corruptPages = tables.corruptPages
+        report.stored = isMarkExact ? Index(mark.index) : nil
         report.ignoresPageChecksums = !verifiesPages
     }
 
@@ -111,17 +116,24 @@ package final class StateSalvage {
         mark.position.keysIndex = UInt64(clamping: try newest(("events", "index"), ("nodes", "modified")))
         if let row = tables.manifest, row.count > 9, let hash = StateHash(hex: String(decoding: row[9].bytes, as: UTF8.self)) {
             let numbers = row[3...5].map { UInt64(clamping: $0.integer ?? 0) }
-            (mark.position.index, mark.term, mark.position.keysIndex) = (numbers[0], Term(numbers[1]), numbers[2])
-            (mark.hash, isMarkExact) = (hash, true)
+            mark.position.index = numbers[0]
+            mark.term = Term(numbers[1])
+            mark.position.keysIndex = numbers[2]
+            mark.hash = hash
+            isMarkExact = true
         }
         guard let log else { return }
         let time = try newest(("revisions", "time"), ("events", "time"))
         var position = log.compactionPoint.position
         var isFound = false
         try visitLog(after: position.index) { entry in
-            if !isFound, time != 0, entry.payload.time == time { (position, isFound) = (entry.position, true) }
+            if !isFound, time != 0, entry.payload.time == time {
+                position = entry.position
+                isFound = true
+             }
         }
-        (mark.position.index, mark.term) = (position.index.value, position.term)
+        mark.position.index = position.index.value
+        mark.term = position.term
     }
 
     /// Writes the backup.
@@ -219,7 +231,8 @@ package final class StateSalvage {
         let isIntact = report.isVerified && metadata.isComplete
         if !isIntact, window.start.index == 0 {
             try keys.removeAll()
-            (mark, metadata) = (.origin, SalvagedMetadata())
+            mark = .origin
+            metadata = SalvagedMetadata()
         }
         let start = isIntact ? mark.index : window.start.index
         try visitChanges(after: start, upTo: end.index) { (change) throws(StorageError) in
@@ -235,7 +248,8 @@ package final class StateSalvage {
             }
         } catch { throw StateSalvage.historyError(error) }
         report.isVerified = report.isVerified && start == end.index
-        (mark, isMarkExact) = (end, true)
+        mark = end
+        isMarkExact = true
     }
 
     private func visitChanges(after start: UInt64, upTo end: UInt64, _ body: (KeyChange) throws(StorageError) -> Void)
@@ -280,7 +294,8 @@ package final class StateSalvage {
             throw .newerFormat("the history has format \(metadata.format)")
         }
         let target = try StateImport(path)
-        (target.ttlClockOffset, target.format) = (metadata.ttlClockOffset, metadata.format)
+        target.ttlClockOffset = metadata.ttlClockOffset
+        target.format = metadata.format
         target.set(metadata.access, members: metadata.members)
         for (id, seconds) in metadata.leases { target.grant(lease: id, seconds: seconds) }
         try keys.write(to: target, progress: progress)
@@ -331,7 +346,9 @@ package final class StateSalvage {
                 try keys.markOutdated(KeySelection(change.space, KeyRange(change.key)))
             }
         }
-        var (read, writes, authChanges) = (UInt64(0), 0, 0)
+        var read = UInt64(0)
+        var writes = 0
+        var authChanges = 0
         try visitLog(after: report.reached) { (entry) throws(StorageError) in
             let payload = entry.payload
             read += 1

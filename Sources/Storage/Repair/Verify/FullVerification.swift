@@ -205,7 +205,9 @@ package final class FullVerification {
             let log = try LogContents(connection)
             let chain = try verifyChain(log)
             first = chain.entries == 0 ? nil : log.compactionPoint.position.index.next
-            (entries, last, commit) = (chain.entries, chain.tail.position.index, log.hardState.commit)
+            entries = chain.entries
+            last = chain.tail.position.index
+            commit = log.hardState.commit
             for finding in chain.findings { report(finding) }
             let compacted = log.compactionPoint.position.index
             let staleRows = try connection.integer("SELECT count(*) FROM log WHERE \"index\" <= \(compacted.value)") ?? 0

@@ -40,9 +40,11 @@ enum V3AuthTables {
     }
 
     static func read(from connection: Connection) throws(StorageError) -> V3AuthStore {
-        var (isEnabled, revision) = (false, UInt64(1))
+        var isEnabled = false
+        var revision = UInt64(1)
         try connection.forEachRow("SELECT enabled, revision FROM v3_auth") { row in
-            (isEnabled, revision) = (row.integer(0) == 1, UInt64(max(1, row.integer(1))))
+            isEnabled = row.integer(0) == 1
+            revision = UInt64(max(1, row.integer(1)))
         }
         var granted: [AuthName: [AuthName]] = [:]
         try connection.forEachRow("SELECT user, role FROM v3_user_roles ORDER BY user, role") { row in

@@ -60,7 +60,8 @@ package enum StateCheck {
 
     /// The cheap part of the check. It takes long v3 values by their stored checksums.
     package static func requireHash(_ reader: StateReader) throws(StorageError) -> (state: StateMetadata, summary: StateSummary) {
-        let (state, summary) = (try reader.state(), try StateSummary(reader, readsLongValues: false))
+        let state = try reader.state()
+        let summary = try StateSummary(reader, readsLongValues: false)
         try summary.require(state, file: reader.connection.path)
         return (state, summary)
     }
@@ -156,7 +157,8 @@ private struct RevisionScan {
         defer { rows.reset() }
         let purged = try connection.integer("SELECT purged_change FROM state") ?? 0
         while try rows.step() {
-            let (change, revision) = (rows.integer(0), rows.integer(1))
+            let change = rows.integer(0)
+            let revision = rows.integer(1)
             live += rows.integer(2)
             deleted += rows.integer(3)
             if change <= purged, revision > compacted { hasPurgedTooFar = true }

@@ -28,7 +28,8 @@ package final class CleanPages {
     /// - Parameter connection: Has the `overlay` profile or an empty WAL, and makes no more changes.
     package init(_ connection: Connection) throws(StorageError) {
         self.connection = connection
-        (pageBytes, pageCount) = (try connection.pageBytes(), try connection.pageCount())
+        pageBytes = try connection.pageBytes()
+        pageCount = try connection.pageCount()
         layout = PageLayout(pageBytes: pageBytes)
         usableBytes = pageBytes - PageChecksum.bytes
         free = [UInt64](repeating: 0, count: pageCount / 64 + 1)
@@ -115,7 +116,8 @@ package final class CleanPages {
     private func unusedRanges(ofBTree page: [UInt8], _ number: Int) throws(StorageError) -> [Range<Int>] {
         let header = try header(of: page, number)
         var ranges = [header.cellPointers.upperBound..<header.contentStart]
-        var (block, end) = (header.firstFreeblock, header.contentStart)
+        var block = header.firstFreeblock
+        var end = header.contentStart
         while block != 0 {
             let size = page.number(at: block + 2, bytes: 2)
             guard block >= end, size >= 4, block + size <= usableBytes else { throw corruption(number, "a freeblock is invalid") }
@@ -128,9 +130,13 @@ package final class CleanPages {
 
     /// Only the cell that owns a chain of overflow pages tells how much of the last one is in use.
     private func payloadBytes(onLastOverflow last: Int) throws(StorageError) -> Int {
-        var (first, link, earlierPages) = (last, try entry(of: last), 0)
+        var first = last
+        var link = try entry(of: last)
+        var earlierPages = 0
         while link.kind == .laterOverflow, earlierPages < pageCount {
-            (first, link, earlierPages) = (link.parent, try entry(of: link.parent), earlierPages + 1)
+            first = link.parent
+            link = try entry(of: link.parent)
+            earlierPages = earlierPages + 1
         }
         let owner = try verifiedPage(link.parent)
         let header = try header(of: owner, link.parent)

@@ -12,7 +12,10 @@ package final class FrozenState: Sendable {
     let path: String
     fileprivate let file: FrozenFile
 
-    fileprivate init(_ path: String, _ file: FrozenFile) { (self.path, self.file) = (path, file) }
+    fileprivate init(_ path: String, _ file: FrozenFile) {
+        self.path = path
+        self.file = file
+     }
 
     /// Opens the frozen database. Changes stay in memory.
     package func connect() throws(StorageError) -> Connection {
@@ -66,7 +69,9 @@ private final class FrozenFile: EarlierFile, Sendable {
     private let pageBytes: Int
 
     init(size: Int, pageBytes: Int, directory: String) {
-        (self.size, self.pageBytes, saved) = (size, pageBytes, SavedPages(in: directory, pageBytes: pageBytes))
+        self.size = size
+        self.pageBytes = pageBytes
+        saved = SavedPages(in: directory, pageBytes: pageBytes)
     }
 
     /// The offsets of the frozen pages that overlap `range`.
@@ -226,7 +231,8 @@ final class SavedPages: Sendable {
     private static let lastNumber = Atomic<Int>(0)
 
     init(in directory: String, pageBytes: Int) {
-        (path, self.pageBytes) = ("\(directory)/frozen-\(Self.lastNumber.add(1, ordering: .relaxed).newValue)", pageBytes)
+        path = "\(directory)/frozen-\(Self.lastNumber.add(1, ordering: .relaxed).newValue)"
+        self.pageBytes = pageBytes
     }
 
     deinit { discard() }

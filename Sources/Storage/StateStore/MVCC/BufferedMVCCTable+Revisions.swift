@@ -72,7 +72,8 @@ extension BufferedMVCCTable {
                     next = min(revision, request.last + 1)
                     return false
                 }
-                (self.revision, revisionStart) = (revision, (change, scannedChanges, bytes, events.count))
+                revisionStart = (change, scannedChanges, bytes, events.count)
+                self.revision = revision
             } else if scannedChanges - revisionStart.scanned >= request.pieceLimit.keys
                 || bytes - revisionStart.bytes >= maxPieceBytes || isOverdue && request.cursor != nil
             {
@@ -174,7 +175,8 @@ extension BufferedMVCCTable {
         guard let one = watched.first, let range = watched.reduce(one, { $0.spanning($1) }).intersection(unread) else { return }
         let wantsPrevious = scan.wantsPrevious(revision: revision, version: 0)
         // Many other keys may lie between those of a lease, and their values are not needed.
-        let (point, scansValues) = (ReadPoint(change: tombstone.first - 1), wantsPrevious && tombstone.target.lease == nil)
+        let point = ReadPoint(change: tombstone.first - 1)
+        let scansValues = wantsPrevious && tombstone.target.lease == nil
         _ = try withView { (view) throws(StorageError) in
             try view.merge(range, at: point, withValues: scansValues) { (row) throws(StorageError) in
                 let state = KeyValue(copying: row)

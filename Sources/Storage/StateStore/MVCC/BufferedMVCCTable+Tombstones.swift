@@ -56,7 +56,9 @@ extension BufferedMVCCTable {
         let deadline = limit.now() + LargeDeletionLimit.maxReadNanoseconds
         // The index comes first, because its pages hold many keys each.
         for isIndexOnly in withValues || target.lease != nil ? [true, false] : [true] {
-            var (full, reduced, isLarge) = (limit.size, limit.reducedSize, false)
+            var full = limit.size
+            var reduced = limit.reducedSize
+            var isLarge = false
             try visitStates(of: target, isIndexOnly: isIndexOnly, withValues: withValues && !isIndexOnly) { state in
                 full.subtract(state)
                 reduced.subtract(state)
@@ -110,7 +112,8 @@ extension BufferedMVCCTable {
 
     /// The keys in order; nil if they reach the limit.
     func keys(ofLease id: Int64, below limit: RangeLimit) throws(StorageError) -> [[UInt8]]? {
-        var (keys, remaining) = ([KeyBytes](), limit)
+        var keys = [KeyBytes]()
+        var remaining = limit
         try visitKeys(ofLease: id) { key in
             keys.append(KeyBytes(key))
             remaining.subtract(KeyValue(key: key))

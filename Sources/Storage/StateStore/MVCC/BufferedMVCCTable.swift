@@ -85,7 +85,8 @@ package final class BufferedMVCCTable: MVCCTable {
         if cached.hasValue { return state }
         state.value = try value(of: cached.change)
         if state.value.count < BufferCache<KeyCache>.maxBytesRead / 16 {
-            (cached.state, cached.hasValue) = (state, true)
+            cached.state = state
+            cached.hasValue = true
             lastRead = nil
             addToCache(cached, at: KeyCache.Key(key))
         }
@@ -155,7 +156,8 @@ package final class BufferedMVCCTable: MVCCTable {
     }
 
     private func append(_ change: consuming MVCCChange, over read: LastRead, _ cached: consuming CachedKey) {
-        let (existed, exists) = (read.cached.exists, cached.exists)
+        let existed = read.cached.exists
+        let exists = cached.exists
         if !existed, exists { existenceFilter.insert(change.key.bytes) }
         if existed, !exists { existenceFilter.recordDeletions(1) }
         if existed != exists { countIndex.recordChange(change.key, exists: exists) }
@@ -172,7 +174,8 @@ package final class BufferedMVCCTable: MVCCTable {
         cache.young.delete(tombstone.target)
         cache.old.delete(tombstone.target)
         countIndex = RangeCountIndex()
-        (latestRevision, lastRead) = (tombstone.deletion.revision, nil)
+        latestRevision = tombstone.deletion.revision
+        lastRead = nil
     }
 
     private func removeFromHash(of cached: CachedKey) {

@@ -8,7 +8,8 @@ package struct LargeDeletionLimit: Sendable {
     let now: @Sendable () -> MonotonicTime
 
     package init(_ size: RangeLimit, now: @escaping @Sendable () -> MonotonicTime = { .zero }) {
-        (self.size, self.now) = (size, now)
+        self.size = size
+        self.now = now
     }
 
     /// A deletion of this size is large if the buffer is crowded, or reading its keys takes `maxReadNanoseconds`.

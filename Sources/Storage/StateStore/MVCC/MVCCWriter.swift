@@ -52,11 +52,13 @@ final class MVCCWriter {
     // MARK: Flushing
 
     func write(_ buffer: MVCCWriteBuffer) throws(StorageError) {
-        var (offset, number) = (0, buffer.first)
+        var offset = 0
+        var number = buffer.first
         for tombstone in buffer.tombstones {
             try write(Array(buffer.changes[offset..<tombstone.offset]), from: number)
             try write(tombstone)
-            (offset, number) = (tombstone.offset, tombstone.end)
+            offset = tombstone.offset
+            number = tombstone.end
         }
         try write(offset == 0 ? buffer.changes : Array(buffer.changes[offset...]), from: number)
         for (id, seconds) in buffer.leases {
@@ -88,9 +90,11 @@ final class MVCCWriter {
     /// Continuing a key's jump pointers would read its last change, a random page for each key. They start again instead, so a search
     /// passes such a deletion by its `previous` pointer.
     private func write(_ tombstone: RangeTombstone) throws(StorageError) {
-        var (rest, number) = (tombstone.target.range, tombstone.first)
+        var rest = tombstone.target.range
+        var number = tombstone.first
         while true {
-            var (changes, remaining) = ([MVCCChange](), RangeLimit(keys: 4096, bytes: 1 << 20))
+            var changes = [MVCCChange]()
+            var remaining = RangeLimit(keys: 4096, bytes: 1 << 20)
             let rows = try stored.makeLiveKeyCursor(rest, lease: tombstone.target.lease)
             while !remaining.isExhausted, let cached = try rows.next(), let state = cached.state {
                 remaining.subtract(state)
@@ -100,7 +104,8 @@ final class MVCCWriter {
             guard let last = changes.last else { return try tombstone.require(count: number - tombstone.first, in: connection) }
             try write(changes, from: number, restartsJumps: true)
             Failpoint.hit("tree.write.large-deletion")
-            (rest.start, number) = (last.key.bytes + [0], number + Int64(changes.count))
+            rest.start = last.key.bytes + [0]
+            number = number + Int64(changes.count)
         }
     }
 

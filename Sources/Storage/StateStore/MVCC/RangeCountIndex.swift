@@ -23,13 +23,16 @@ struct RangeCountIndex: Sendable {
     func count(_ range: KeyRange) -> (count: Int64, rest: [KeyRange])? {
         let first = starts.partitioningIndex { !($0 < KeyBytes(range.start)) }
         let end = range.upperBound.map { bucket(of: KeyBytes($0)) } ?? starts.count
-        var (count, rest, last) = (Int64(0), [KeyRange](), Int?.none)
+        var count = Int64(0)
+        var rest = [KeyRange]()
+        var last = Int?.none
         for index in stride(from: first, to: end, by: 1) {
             guard let keys = counts[index] else { continue }
             if last != index - 1 {
                 rest.append(KeyRange(last.map { starts[$0 + 1].bytes } ?? range.start, .before(starts[index].bytes)))
             }
-            (count, last) = (count + keys, index)
+            count = count + keys
+            last = index
         }
         guard let last else { return nil }
         if last + 1 < starts.count { rest.append(KeyRange(starts[last + 1].bytes, range.end)) }
@@ -39,7 +42,8 @@ struct RangeCountIndex: Sendable {
     /// Makes `range` a bucket, if no part of it is counted, and it is large or fills a gap.
     mutating func add(_ range: KeyRange, storedKeys: Int64, addedKeys: () -> Int64) {
         if bytes > Self.maxBytes { self = RangeCountIndex() }
-        let (start, end) = (KeyBytes(range.start), range.upperBound.map(KeyBytes.init))
+        let start = KeyBytes(range.start)
+        let end = range.upperBound.map(KeyBytes.init)
         let index = bucket(of: start)
         let next = index + 1 < starts.count ? starts[index + 1] : nil
         guard counts[index] == nil, next.map({ next in end.map { $0 <= next } ?? false }) ?? true,

@@ -73,7 +73,8 @@ extension MVCCWriteBuffer {
         let tombstone = tombstones[index]
         let earlier = tombstones[..<index].filter { $0.target.mayOverlap(tombstone.target) }
         var buffered = tombstone.bufferedKeys.filter { $0.value >= first }.sorted { $0.key < $1.key }[...]
-        let (changed, before) = (shared.sort(), ReadPoint(change: tombstone.first - 1))
+        let changed = shared.sort()
+        let before = ReadPoint(change: tombstone.first - 1)
         func visitBuffered(before key: KeyBytes?) throws(StorageError) {
             while let next = buffered.first, key.map({ next.key < $0 }) ?? true {
                 buffered.removeFirst()

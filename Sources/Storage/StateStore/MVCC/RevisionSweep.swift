@@ -57,7 +57,9 @@ struct RevisionSweep {
         if !round.isDeleting { try scan(&round, maxRows: maxRows, shouldStop) }
         if round.isDeleting { try delete(&round.rows, maxRows: maxRows, shouldStop) }
         if round.isDeleting, round.rows.isEmpty {
-            (revision, change, round.isDeleting) = (round.isLast ? round.compacted : revision, round.passed, false)
+            revision = round.isLast ? round.compacted : revision
+            change = round.passed
+            round.isDeleting = false
             try connection.execute("UPDATE state SET purged_revision = \(revision), purged_change = \(change)")
             if round.isLast { return }
         }

@@ -79,7 +79,9 @@ struct SortedChanges: Sendable {
         private var position: Position = (0, 0)
 
         init(_ changes: SortedChanges, _ range: KeyRange, isDescending: Bool) {
-            (self.changes, self.range, self.isDescending) = (changes, range, isDescending)
+            self.changes = changes
+            self.range = range
+            self.isDescending = isDescending
             let bound = (isDescending ? range.upperBound : range.start).map(KeyBytes.init)
             move(to: changes.seek(isDescending: isDescending) { element in bound.map { element.change.key >= $0 } ?? false })
         }

@@ -22,7 +22,8 @@ package struct BackupRevisions {
         hasV2Keys = try reader.connection.integer("SELECT 1 FROM nodes LIMIT 1") != nil
         let revisions = try reader.state().revisions
         // etcd can represent skipped revisions only as compacted ones.
-        (latestRevision, compacted) = (revisions.current, max(revisions.compacted, revisions.skipped.upperBound))
+        latestRevision = revisions.current
+        compacted = max(revisions.compacted, revisions.skipped.upperBound)
         leases = try reader.leaseTTLs().map { ($0.key, $0.value) }
     }
 

@@ -72,7 +72,8 @@ package final class RevisionReader {
     ///
     /// - Precondition: The cursor has begun at a revision that the state machine has published.
     package func step(_ cursor: ReadCursor) throws(StorageError) -> (page: Result<ReadPage, MVCCError>, counts: BucketCounts) {
-        let (revision, oldest) = (cursor.revisions?.current ?? 0, cursor.oldestRevision)
+        let revision = cursor.revisions?.current ?? 0
+        let oldest = cursor.oldestRevision
         let buffers = buffers.flatMap { $0.latestRevision >= revision && !isTransactionOld ? $0 : nil } ?? published.snapshot()
         // A snapshot may have replaced a state that had diverged, and had more revisions.
         guard buffers.latestRevision >= revision else { return (.success(cursor.restart()), BucketCounts()) }

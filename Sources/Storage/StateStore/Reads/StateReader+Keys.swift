@@ -11,7 +11,10 @@ package struct KeyPage {
     package var next: [UInt8]?
     private var bytes = 0
 
-    package init(keys: [(key: [UInt8], state: KeyState?)] = [], next: [UInt8]? = nil) { (self.keys, self.next) = (keys, next) }
+    package init(keys: [(key: [UInt8], state: KeyState?)] = [], next: [UInt8]? = nil) {
+        self.keys = keys
+        self.next = next
+     }
 
     /// Returns false if the page is full, so that the key starts the next one.
     fileprivate mutating func add(_ key: [UInt8], _ state: KeyState, _ limit: PageLimit) -> Bool {

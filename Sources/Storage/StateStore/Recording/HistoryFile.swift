@@ -25,7 +25,10 @@ package struct HistoryFile: Hashable, Sendable {
     package let isCompressed: Bool
 
     package init(_ kind: Kind, member: MemberID, prefix: Timeline? = nil, isCompressed: Bool = false) {
-        (self.kind, self.member, self.prefix, self.isCompressed) = (kind, member, prefix, isCompressed)
+        self.kind = kind
+        self.member = member
+        self.prefix = prefix
+        self.isCompressed = isCompressed
     }
 
     package var compressed: HistoryFile { HistoryFile(kind, member: member, prefix: prefix, isCompressed: true) }
@@ -65,7 +68,8 @@ package struct HistoryFile: Hashable, Sendable {
     @discardableResult
     package func setAside(in directory: String) throws(StorageError) -> String {
         let old = directory + "/" + name
-        var (new, number) = (old + ".rejected", 1)
+        var new = old + ".rejected"
+        var number = 1
         while FileOperations.exists(new) {
             number += 1
             new = "\(old).\(number).rejected"

@@ -41,7 +41,8 @@ package final class HistoryWriter: @unchecked Sendable {
         package var flushBytes: Int
 
         package init(segmentBytes: Int = Limits.maxSegmentBytes, flushBytes: Int = .max) {
-            (self.segmentBytes, self.flushBytes) = (segmentBytes, flushBytes)
+            self.segmentBytes = segmentBytes
+            self.flushBytes = flushBytes
         }
     }
 
@@ -57,7 +58,8 @@ package final class HistoryWriter: @unchecked Sendable {
 
     /// Does no I/O.
     package init(directory: String, identity: Identity, limits: Limits = Limits()) {
-        (self.directory, self.identity) = (directory, identity)
+        self.directory = directory
+        self.identity = identity
         self.limits = Mutex(limits)
     }
 
@@ -92,7 +94,9 @@ package final class HistoryWriter: @unchecked Sendable {
     /// Called when `tree.db` has been opened, and after each of its commits.
     func handleStored(_ state: StateMetadata, timeline: UInt32, bytes: Int) {
         shared.withLock {
-            ($0.state, $0.timeline, $0.stateBytes) = (StateMark(state).position, timeline, bytes)
+            $0.state = StateMark(state).position
+            $0.timeline = timeline
+            $0.stateBytes = bytes
             $0.forgetting = state.forgetting
         }
     }
@@ -109,12 +113,16 @@ package final class HistoryWriter: @unchecked Sendable {
                         file: $0.file, timeline: Timeline(cluster: identity.cluster, number: $0.writer.timeline), start: $0.start,
                         end: end, maxTime: end.position.time)
                 }
-                shared.withLock { ($0.open, $0.unrecorded) = (header, nil) }
+                shared.withLock {
+                    $0.open = header
+                    $0.unrecorded = nil
+                 }
             } catch {
                 closeConnection()
                 shared.withLock {
                     if !$0.isInterrupted {
-                        ($0.interruptions, $0.lastInterruption) = ($0.interruptions + 1, (start.index + 1, error))
+                        $0.interruptions = $0.interruptions + 1
+                        $0.lastInterruption = (start.index + 1, error)
                     }
                     $0.unrecorded = (end.index, error)
                 }
@@ -186,8 +194,13 @@ package struct SegmentHeader: Equatable, Sendable {
         file: HistoryFile, timeline: Timeline, start: StateMark, end: StateMark, maxTime: Int64, minTime: Int64 = 0,
         hasClockSteps: Bool = true, totalClockSteps: Int64 = 0
     ) {
-        (self.file, self.timeline, self.start, self.end) = (file, timeline, start, end)
-        (self.maxTime, self.minTime) = (maxTime, minTime)
-        (self.hasClockSteps, self.totalClockSteps) = (hasClockSteps, totalClockSteps)
+        self.file = file
+        self.timeline = timeline
+        self.start = start
+        self.end = end
+        self.maxTime = maxTime
+        self.minTime = minTime
+        self.hasClockSteps = hasClockSteps
+        self.totalClockSteps = totalClockSteps
     }
 }

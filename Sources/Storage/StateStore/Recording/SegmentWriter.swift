@@ -67,8 +67,12 @@ package final class SegmentWriter {
         throws(StorageError)
     {
         let connection = try Connection(path, as: .segmentWriter)
-        (self.path, self.connection, end, timeline) = (path, connection, start, Timeline.unassigned)
-        (self.format, self.hasLargePages) = (format, hasLargePages)
+        self.path = path
+        self.connection = connection
+        end = start
+        timeline = Timeline.unassigned
+        self.format = format
+        self.hasLargePages = hasLargePages
         if hasLargePages {
             try connection.execute("PRAGMA page_size=\(Self.largePageBytes); PRAGMA cache_size=16")
         }
@@ -118,7 +122,9 @@ package final class SegmentWriter {
         try updateHeader.run()
         Failpoint.hit("history.before-commit")
         try connection.execute("COMMIT")
-        (end, timeline, bytes) = (newEnd, buffer.timeline ?? timeline, max(1, FileOperations.size(path) ?? 0))
+        end = newEnd
+        timeline = buffer.timeline ?? timeline
+        bytes = max(1, FileOperations.size(path) ?? 0)
     }
 
     /// The summary by which a search for a time skips a segment.
@@ -128,14 +134,20 @@ package final class SegmentWriter {
         var steps: Int64 = 0
 
         mutating func add(_ payload: EntryPayload) {
-            if payload.time != 0 { (earliest, latest) = (min(earliest, payload.time), max(latest, payload.time)) }
+            if payload.time != 0 {
+                earliest = min(earliest, payload.time)
+                latest = max(latest, payload.time)
+             }
             if payload.kind == EntryKind.clock.rawValue { steps += 1 }
         }
     }
 
     private func putEntries(of buffer: WriteBuffer, _ stored: StateReader) throws(StorageError) -> EntryTimes {
-        let (recording, revisions) = (buffer.recording, buffer.revisions ?? MVCCWriteBuffer(first: 1))
-        var (nodesStart, changesStart, times) = (0, 0, EntryTimes())
+        let recording = buffer.recording
+        let revisions = buffer.revisions ?? MVCCWriteBuffer(first: 1)
+        var nodesStart = 0
+        var changesStart = 0
+        var times = EntryTimes()
         var nextTombstone = 0
         /// Records the tombstones of `entry` that precede the change at `offset`.
         func putTombstones(before offset: Int, of entry: Recording.Entry) throws(StorageError) {
@@ -163,7 +175,8 @@ package final class SegmentWriter {
             try putTombstones(before: entry.changesEnd, of: entry)
             try spend(entry.entry.payload.size)
             try put(entry)
-            (nodesStart, changesStart) = (entry.nodesEnd, entry.changesEnd)
+            nodesStart = entry.nodesEnd
+            changesStart = entry.changesEnd
             times.add(entry.entry.payload)
         }
         precondition(insertEntry.isDone && insertChange.isDone, "history: all rows must be written")

@@ -95,7 +95,8 @@ package final class BufferedNodeTable: NodeTable {
     }
 
     private func isLarge(_ path: TreePath, _ maxNodes: Int) throws(StorageError) -> Bool {
-        var (count, bytes) = (0, 0)
+        var count = 0
+        var bytes = 0
         try visitSubtree(path) { child, node in
             count += 1
             bytes += child.bytes.count + node.value.count

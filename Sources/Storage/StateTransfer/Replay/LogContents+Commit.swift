@@ -50,7 +50,8 @@ package struct StoredState {
     }
 
     package init(_ machine: StateMachine) {
-        (state, configuration) = (machine.state, MembershipRules.configuration(of: machine.members))
+        state = machine.state
+        configuration = MembershipRules.configuration(of: machine.members)
         maxV2Events = StateReader.defaultMaxV2Events
     }
 }

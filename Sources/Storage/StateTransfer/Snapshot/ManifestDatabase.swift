@@ -125,7 +125,8 @@ enum ManifestDatabase {
         try require("schema", manifest.schema, reader.schema)
         try require("nodes", manifest.nodes, summary.nodes)
         try require("state_hash", manifest.stateHash, summary.hash.hex)
-        (manifest.keys, manifest.revision) = (summary.keys, state.revisions.current)
+        manifest.keys = summary.keys
+        manifest.revision = state.revisions.current
         manifest.stateChecksum = try reader.connection.integer("SELECT checksum FROM state") ?? 0
         return manifest
     }

@@ -29,7 +29,10 @@ package struct PreparedCopy {
         lock: StateFileLock = StateFileLock(), cancellation: CancellationToken = CancellationToken()
     ) throws(StorageError) {
         let partial = path + ".partial"
-        (self.database, self.path, self.partial, self.cancellation) = (database, path, partial, cancellation)
+        self.database = database
+        self.path = path
+        self.partial = partial
+        self.cancellation = cancellation
         let log: String? = if case .snapshot(let log) = purpose { log } else { nil }
         func addManifest(to file: Connection) throws(StorageError) -> CopyManifest {
             let checksum = try log.map { (log) throws(StorageError) in try SnapshotFile.logChecksum(for: file, in: log) }
@@ -45,7 +48,8 @@ package struct PreparedCopy {
             case .base: try StateCheck.run(frozen, cancellation, tolerating: Leftovers())
             }
             let opened = try StateStream.open(frozen, cancellation, addManifest: addManifest)
-            (stream, manifest) = (opened.source, opened.manifest)
+            stream = opened.source
+            manifest = opened.manifest
             return
         }
         stream = nil

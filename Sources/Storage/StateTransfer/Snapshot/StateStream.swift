@@ -29,7 +29,10 @@ final class StateStream: @unchecked Sendable {
         }
     }
 
-    private init(_ frozen: FrozenState, _ pages: CleanPages) { (self.frozen, self.pages) = (frozen, pages) }
+    private init(_ frozen: FrozenState, _ pages: CleanPages) {
+        self.frozen = frozen
+        self.pages = pages
+     }
 
     /// No backup or snapshot with an operator's own tables, views or indexes would be accepted.
     private static func dropForeignObjects(_ connection: Connection) throws(StorageError) {
@@ -106,7 +109,9 @@ private final class UnnamedFile: Sendable {
         defer { unlink(path) }
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { throw FileOperations.makeError("cannot open \(path)", errno) }
-        (self.path, self.descriptor, size) = (path, descriptor, max(0, lseek(descriptor, 0, SEEK_END)))
+        self.path = path
+        self.descriptor = descriptor
+        size = max(0, lseek(descriptor, 0, SEEK_END))
     }
 
     deinit { close(descriptor) }

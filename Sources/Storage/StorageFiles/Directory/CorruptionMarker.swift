@@ -64,7 +64,8 @@ package struct CorruptionMarker {
         let stateNames = (FileOperations.databaseSuffixes + ["-checkpoint"]).map { "tree.db" + $0 }
         let names = (withHistory || isDiverged ? ["history"] : []) + stateNames + ["diverged"]
         for name in names where FileOperations.kind(directory.member + "/" + name) != nil {
-            let (source, target) = (directory.member + "/" + name, path + "/" + name)
+            let source = directory.member + "/" + name
+            let target = path + "/" + name
             if FileOperations.kind(target) == nil {
                 try FileOperations.rename(source, to: target)
             } else {

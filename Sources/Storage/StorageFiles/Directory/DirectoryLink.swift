@@ -7,7 +7,10 @@ struct DirectoryLink: Equatable {
     /// Absolute; relative to the data directory for a WAL directory inside it, so that the two can be copied together.
     var path: String
 
-    init(token: String, path: String) { (self.token, self.path) = (token, path) }
+    init(token: String, path: String) {
+        self.token = token
+        self.path = path
+     }
 
     /// Nil if the file is missing, unreadable or malformed. The simulator has no WAL directories.
     init?(file: String) {

@@ -115,7 +115,8 @@ final class LogPlacement {
 
     /// Records the current paths of both directories.
     private func pair(with target: WALDirectory, token: String) throws(StorageError) {
-        let (data, wal) = (FileOperations.resolved(directory.path), FileOperations.resolved(target.path))
+        let data = FileOperations.resolved(directory.path)
+        let wal = FileOperations.resolved(target.path)
         try DirectoryLink(token: token, path: data).write(to: target.ownerFile)
         let path = wal == data ? "." : wal.hasPrefix(data + "/") ? String(wal.dropFirst(data.count + 1)) : wal
         try DirectoryLink(token: token, path: path).write(to: directory.walLinkFile)

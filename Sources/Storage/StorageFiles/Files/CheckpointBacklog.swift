@@ -19,8 +19,12 @@ package struct CheckpointBacklog {
     package mutating func isDue(_ frames: Int, wal: WALPosition?, every step: Int) -> Bool {
         // After a truncation, `frames` is out of date until the next commit.
         let generation = wal?.frames == 0 ? lastGeneration : wal?.generation
-        if frames < lastFrames || generation != lastGeneration { (nextAttemptFrames, attempts) = (0, 0) }
-        (lastFrames, lastGeneration) = (frames, generation)
+        if frames < lastFrames || generation != lastGeneration {
+            nextAttemptFrames = 0
+            attempts = 0
+         }
+        lastFrames = frames
+        lastGeneration = generation
         return frames >= max(nextAttemptFrames, step)
     }
 

@@ -332,7 +332,8 @@ package enum FileOperations {
 
     /// Replaces the contents of a file atomically and durably.
     package static func replace(_ path: String, with text: String) throws(StorageError) {
-        let (partial, bytes) = (path + ".partial", Array(text.utf8))
+        let partial = path + ".partial"
+        let bytes = Array(text.utf8)
         try remove(partial)
         if let files = FileSystem.simulated {
             guard files.append(partial, bytes) else { throw .failed("cannot write \(partial)") }
@@ -355,13 +356,15 @@ package enum FileOperations {
 
     /// Whether both paths exist and name one file or directory, also through a bind mount.
     package static func isSame(_ first: String, _ second: String) -> Bool {
-        var (one, other) = (stat(), stat())
+        var one = stat()
+        var other = stat()
         return stat(first, &one) == 0 && stat(second, &other) == 0 && one.st_dev == other.st_dev && one.st_ino == other.st_ino
     }
 
     /// True unless the paths are known to be on different file systems.
     package static func sharesDisk(_ first: String, _ second: String) -> Bool {
-        var (one, other) = (stat(), stat())
+        var one = stat()
+        var other = stat()
         return first == second || stat(first, &one) != 0 || stat(second, &other) != 0 || one.st_dev == other.st_dev
     }
 

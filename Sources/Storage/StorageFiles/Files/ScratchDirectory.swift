@@ -14,7 +14,8 @@ package final class ScratchDirectory: Sendable {
             var name = (prefix ?? "/sim/scratch/etclite") + ".scratch-"
             name += "\((0...).first { [name] in files.stat(name + "\($0)") == nil } ?? 0)"
             files.makeDirectory(name)
-            (path, descriptor) = (name, -1)
+            path = name
+            descriptor = -1
             return
         }
         let temporary = getenv("TMPDIR").map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 } ?? "/tmp"
@@ -40,7 +41,8 @@ package final class ScratchDirectory: Sendable {
     }
 
     private static func removeAbandoned(startingWith stem: String) {
-        let (parent, start) = (FileOperations.directoryOf(stem), String(stem.split(separator: "/").last ?? ""))
+        let parent = FileOperations.directoryOf(stem)
+        let start = String(stem.split(separator: "/").last ?? "")
         for name in FileOperations.names(in: parent) where name.hasPrefix(start) && name.count == start.count + 6 {
             let path = parent + "/" + name
             let descriptor = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)

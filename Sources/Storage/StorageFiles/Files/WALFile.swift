@@ -163,7 +163,8 @@ package enum WALFile {
         var count = UInt32(0)
         for number in 0..<scanValidPrefix(header, wal).committed {
             guard let next = wal.frame(number, header) else { return nil }
-            (offsets[next.page], count) = (headerBytes + number * bytes + frameHeaderBytes, word(next.bytes, 4))
+            count = word(next.bytes, 4)
+            offsets[next.page] = headerBytes + number * bytes + frameHeaderBytes
         }
         return count == 0 ? nil : (offsets, count)
     }
@@ -183,7 +184,8 @@ package enum WALFile {
         private let path: String
         private let readAheadBytes: Int
         private let descriptor: Int32
-        private var (block, start): ([UInt8], Int) = ([], 0)
+        private var block: [UInt8] = []
+        private var start: Int = 0
         /// The error of a read that returned nil before the end of the file.
         private(set) var failure: StorageError?
 
@@ -393,7 +395,12 @@ package enum WALFile {
         var continuesChain: Bool { computed == stored }
 
         /// The start of the chain.
-        init(_ header: Header) { (stored, computed, isHeaderAtomic, endsTransaction) = (header.sum, header.sum, true, false) }
+        init(_ header: Header) {
+            stored = header.sum
+            computed = header.sum
+            isHeaderAtomic = true
+            endsTransaction = false
+         }
 
         init(after previous: Link, _ frame: Frame) {
             stored = frame.stored

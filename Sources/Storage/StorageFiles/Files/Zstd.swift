@@ -70,7 +70,8 @@ package enum Zstd {
             throw .diskFull(
                 "\(path) expands to \(size) bytes, but \(directory) has \(free); free some space if that size is plausible")
         }
-        var (consumed, produced) = (0, 0)
+        var consumed = 0
+        var produced = 0
         try convert(source, to: target, cancellation) { (input, output) throws(StorageError) in
             let before = input.pos
             let result = ZSTD_decompressStream(context, &output, &input)
@@ -102,7 +103,9 @@ package enum Zstd {
         guard target >= 0 || files != nil else { throw FileOperations.makeError("cannot create \(path)", errno) }
         let inputBytes = UnsafeMutableRawBufferPointer.allocate(byteCount: chunkBytes, alignment: 1)
         let outputBytes = UnsafeMutableRawBufferPointer.allocate(byteCount: chunkBytes, alignment: 1)
-        var (input, offset, isDone) = (ZSTD_inBuffer(src: inputBytes.baseAddress, size: 0, pos: 0), 0, false)
+        var input = ZSTD_inBuffer(src: inputBytes.baseAddress, size: 0, pos: 0)
+        var offset = 0
+        var isDone = false
         defer {
             inputBytes.deallocate()
             outputBytes.deallocate()
@@ -115,7 +118,9 @@ package enum Zstd {
                 let chunk = try source.read(at: offset)
                 precondition(chunk.count <= chunkBytes, "zstd: a chunk fits the input buffer")
                 chunk.withUnsafeBytes { inputBytes.copyMemory(from: $0) }
-                (input.size, input.pos, offset) = (chunk.count, 0, offset + chunk.count)
+                input.size = chunk.count
+                input.pos = 0
+                offset = offset + chunk.count
             }
             var output = ZSTD_outBuffer(dst: outputBytes.baseAddress, size: chunkBytes, pos: 0)
             let isLast = try step(&input, &output)
@@ -143,7 +148,9 @@ package enum Zstd {
             guard descriptor >= 0 || FileSystem.simulated != nil else {
                 throw FileOperations.makeError("cannot open \(path)", errno)
             }
-            (self.path, self.size, self.descriptor) = (path, size, descriptor)
+            self.path = path
+            self.size = size
+            self.descriptor = descriptor
         }
 
         deinit { if descriptor >= 0 { close(descriptor) } }

@@ -29,7 +29,8 @@ package struct SchemaObject: Equatable, Sendable {
     private var words: [[UInt8]] {
         // SQLite ends the statement at a zero byte, even within a comment.
         guard !sql.contains(0) else { return [sql] }
-        var (words, rest): ([[UInt8]], ArraySlice<UInt8>) = ([[]], sql[...])
+        var words: [[UInt8]] = [[]]
+        var rest: ArraySlice<UInt8> = sql[...]
         func take(opening: Int, through closing: [UInt8]) -> ArraySlice<UInt8> {
             let end = rest.dropFirst(opening).firstRange(of: closing)?.upperBound ?? rest.endIndex
             defer { rest = rest[end...] }

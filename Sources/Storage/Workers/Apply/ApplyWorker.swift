@@ -192,9 +192,9 @@ package final class ApplyWorker: @unchecked Sendable {
         stateMachine = try StateMachine(
             reader: reader, maxV2Events: settings.maxV2Events, maxV2EventBytes: stateMachine.eventWindow.maxBytes,
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes)
-        (stateMachine.watched, stateMachine.wantsPrevious, stateMachine.localMember) = (
-            old.watched, old.wantsPrevious, old.localMember
-        )
+        stateMachine.watched = old.watched
+        stateMachine.wantsPrevious = old.wantsPrevious
+        stateMachine.localMember = old.localMember
         stateMachine.isRecording = old.isRecording
         stateMachine.largeDeletionLimit = old.largeDeletionLimit
         stateMachine.maxResponseBytes = old.maxResponseBytes

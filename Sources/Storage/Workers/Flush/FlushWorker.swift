@@ -203,7 +203,9 @@ package final class FlushWorker: @unchecked Sendable {
             if inspection == .stalled { return nextStep }
             hasFiles = inspection == .done
             if !queue.isEmpty {
-                (needsVacuum, isVacuuming, hasCachedPages) = (true, false, true)
+                needsVacuum = true
+                isVacuuming = false
+                hasCachedPages = true
             } else if hasFiles {
                 guard host.monotonic >= idleWorkAt else { return nextStep }
                 try runIdleWork()

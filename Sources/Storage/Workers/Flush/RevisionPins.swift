@@ -8,7 +8,8 @@ package final class RevisionPins: Sendable {
         private let revision: Int64
 
         package init(_ revision: Int64, in pins: RevisionPins) {
-            (self.pins, self.revision) = (pins, revision)
+            self.pins = pins
+            self.revision = revision
             pins.hold(revision)
         }
 

@@ -65,12 +65,14 @@ package final class StateEraser: @unchecked Sendable {
         // A snapshot may have replaced the file.
         if pass?.store !== store { pass = nil }
         guard requests.withLock({ $0.contains { !$0.isErased } }) else {
-            (compacted, pass) = (nil, nil)
+            compacted = nil
+            pass = nil
             return
         }
         let now = host.monotonic
         if compacted == nil {
-            (compacted, lastProgress) = (store.state.revisions.compacted, now)
+            compacted = store.state.revisions.compacted
+            lastProgress = now
             // No client may hold up an erasure. Its watch ends as compacted, and its read starts again.
             pins.recordRemoval(before: store.state.revisions.compacted)
             requests.withLock { for offset in $0.indices { $0[offset].isCovered = true } }
@@ -93,7 +95,8 @@ package final class StateEraser: @unchecked Sendable {
             if pass == nil { pass = try ErasurePass(store) }
             let progress = try pass?.step()
             if progress == .complete {
-                (compacted, pass) = (nil, nil)
+                compacted = nil
+                pass = nil
                 requests.withLock { for offset in $0.indices { $0[offset].isErased = $0[offset].isCovered } }
             }
             return progress != .blocked

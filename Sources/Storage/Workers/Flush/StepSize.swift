@@ -9,7 +9,10 @@ struct StepSize {
     static let targetNanoseconds: Int64 = 50_000_000
 
     /// Starts small, because nothing is known about the cost yet.
-    init(_ limits: ClosedRange<Int>) { (count, self.limits) = (max(limits.lowerBound, limits.upperBound / 16), limits) }
+    init(_ limits: ClosedRange<Int>) {
+        count = max(limits.lowerBound, limits.upperBound / 16)
+        self.limits = limits
+     }
 
     mutating func restartAtMinimum() { count = limits.lowerBound }
 

@@ -12,12 +12,14 @@ struct LogCompactionPace {
 
     private var notBefore = MonotonicTime.min
     /// The bytes appended since the running compaction began and since its last step, and those that the next step must free.
-    private var (appended, recent) = (0, 0)
+    private var appended = 0
+    private var recent = 0
     private(set) var debt = 0
 
     /// - Parameter allowance: The bytes by which the log may grow before the compaction counts as behind.
     mutating func recordAppend(bytes: Int, allowance: Int) {
-        (appended, recent) = (appended + bytes, recent + bytes)
+        appended = appended + bytes
+        recent = recent + bytes
         if appended > allowance { debt += bytes }
     }
 
@@ -31,7 +33,9 @@ struct LogCompactionPace {
 
     /// - Parameter next: The earliest time of the next step.
     mutating func recordStep(next: MonotonicTime, isLast: Bool) {
-        (notBefore, debt, recent) = (next, 0, 0)
+        notBefore = next
+        debt = 0
+        recent = 0
         if isLast { appended = 0 }
     }
 }

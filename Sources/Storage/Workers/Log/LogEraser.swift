@@ -40,7 +40,8 @@ package final class LogEraser: @unchecked Sendable {
 
     /// - Parameter retention: 0 turns off only the history. Lagging members still need a log, which then has the default.
     package init(retention: Int64, host: any WorkerHost) {
-        (self.retention, self.host) = (retention > 0 ? retention : HistorySettings().retention, host)
+        self.retention = retention > 0 ? retention : HistorySettings().retention
+        self.host = host
         nextExpiry = host.monotonic + min(self.retention / Int64(Self.expiriesPerRetention), Self.maxFirstExpiryNanoseconds)
     }
 
@@ -72,7 +73,8 @@ package final class LogEraser: @unchecked Sendable {
         if !rebuilds, !waiting.isEmpty {
             self.target = max(target, store.committed)
         } else if try store.erase(rebuilds: rebuilds) {
-            (self.target, erased) = (nil, store.compactionPoint.position.index)
+            self.target = nil
+            erased = store.compactionPoint.position.index
             for request in exchange(&waiting, with: []) { request.done() }
         } else {
             notBefore = now + Self.retryNanoseconds

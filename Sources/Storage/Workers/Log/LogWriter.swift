@@ -62,11 +62,13 @@ package final class LogWriter: @unchecked Sendable {
     private let isStopping = Atomic<Bool>(false)
 
     package init(store: LogStore, eraser: LogEraser, flushWorker: FlushWorker, _ settings: WorkerSettings, host: any WorkerHost) {
-        (self.store, self.eraser) = (store, eraser)
+        self.store = store
+        self.eraser = eraser
         commitMarker = CommitMarker(of: store)
         let paths = settings.directory
         readerGuard = LongReaderGuard(file: paths.log)
-        (logDirectory, isOnStateDisk) = (paths.logDirectory, paths.isLogOnStateDisk)
+        logDirectory = paths.logDirectory
+        isOnStateDisk = paths.isLogOnStateDisk
         dataFiles = FilePresence([paths.log, paths.log + "-wal"])
         lockFiles = FilePresence([paths.lockFile, paths.log + "-shm"])
         lastWrite = host.monotonic

@@ -55,7 +55,8 @@ struct HistorySafety {
             try segment.entries(after: header.start.index, upTo: header.end.index, limit: PageLimit(items: .max, bytes: .max))
         }
         for recorded in entries {
-            let (entry, expected) = (recorded.entry, applied[recorded.entry.index.value])
+            let entry = recorded.entry
+            let expected = applied[recorded.entry.index.value]
             guard expected?.term == entry.term, expected?.contents == entry.checksum(after: 0),
                 expected?.outcome == recorded.outcome
             else { throw Violation("history", "entry \(entry.index) in \(header.file.name) is not the one that was applied") }
@@ -87,10 +88,12 @@ struct HistorySafety {
 
     /// The oldest state within the retention of an archive that ends at `end`; 0 without a retention.
     private func oldestRetained(_ retention: Int64, end: UInt64) -> UInt64 {
-        var (elapsed, later) = (Int64(0), Int64(0))
+        var elapsed = Int64(0)
+        var later = Int64(0)
         for index in (0...end).reversed() where retention > 0 {
             guard let time = applied[index]?.time, time != 0 else { continue }
-            (elapsed, later) = (elapsed + max(0, later - time), time)
+            elapsed = elapsed + max(0, later - time)
+            later = time
             if elapsed >= retention { return index }
         }
         return 0

@@ -30,7 +30,8 @@ final class LeaseClient: BackgroundClient {
             lease = nil
             world.count("leases abandoned")
         case 2...3:
-            (lease, former) = (nil, id)
+            lease = nil
+            former = id
             propose(.revoke(leases: [id], isExpiry: false), on: member)
             // A keep-alive races with the revoke.
             return random.below(UInt64(10_000))
@@ -62,7 +63,9 @@ final class LeaseClient: BackgroundClient {
 
     /// Sends a keep-alive or a time-to-live request.
     private func ask(for id: Int64, renews: Bool, on member: SimulatedMember) {
-        let (sent, withKeys, isForwarded) = (world.now, random.happens(50), member.role != .leader)
+        let sent = world.now
+        let withKeys = random.happens(50)
+        let isForwarded = member.role != .leader
         if renews { world.checks.leases.sentKeepAlive(id, at: sent) }
         let completion = { [self] (result: Result<LeaseTime?, Unavailable>) in
             guard case .success(let time) = result else { return }
@@ -70,7 +73,10 @@ final class LeaseClient: BackgroundClient {
             checks.addToDigest(14, UInt64(id), world.now, time == nil ? 0 : 1)
             guard time != nil else {
                 world.count("leases reported as gone")
-                if lease?.id == id { (lease, former) = (nil, id) }
+                if lease?.id == id {
+                    lease = nil
+                    former = id
+                 }
                 return checks.check { () throws(Violation) in try checks.leases.reportedGone(id, sent: sent) }
             }
             world.count(!renews ? "lease TTLs reported" : isForwarded ? "leases renewed through a follower" : "leases renewed")

@@ -29,9 +29,11 @@ final class V2WatchClient: WatchSink, BackgroundClient {
             }
         } else if let member = world.pickServer(&random), member.pausedUntil <= world.now {
             if !world.isCalm, random.happens(10) {
-                (path, next) = (random.happens(50) ? .root : World.path(of: world.workload.currentKey(&random)), 0)
+                path = random.happens(50) ? .root : World.path(of: world.workload.currentKey(&random))
+                next = 0
             }
-            (isOpen, isStream) = (true, random.happens(50))
+            isOpen = true
+            isStream = random.happens(50)
             world.step(member.process) { member in
                 let token = member.replica.v2Watches.watch(
                     path, recursive: path.isRoot, isStream: isStream, since: next, sink: self)
@@ -51,7 +53,8 @@ final class V2WatchClient: WatchSink, BackgroundClient {
     func cleared(oldest: UInt64, index: UInt64) {
         world.count("v2 watches of a cleared index")
         if next >= oldest { world.checks.report("v2 watch history", "index \(next) was rejected, but the oldest is \(oldest)") }
-        (isOpen, next) = (false, 0)
+        isOpen = false
+        next = 0
     }
 
     func push(_ shared: SharedEvent, twice: Bool) {

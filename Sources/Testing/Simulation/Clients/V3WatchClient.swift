@@ -39,9 +39,11 @@ final class V3WatchClient: MVCCWatchSink, BackgroundClient {
 
     private func open(on member: SimulatedMember) {
         let token = member.replica.v3Watches.open(self)
-        (stream, credit) = ((member.process, token), .max)
+        stream = (member.process, token)
+        credit = .max
         for position in watches.indices {
-            (watches[position].isCreated, watches[position].held) = (false, [])
+            watches[position].isCreated = false
+            watches[position].held = []
             watches[position].options.since = watches[position].cursor.next
             world.count("watches resumed")
         }
@@ -76,8 +78,10 @@ final class V3WatchClient: MVCCWatchSink, BackgroundClient {
         var options = MVCCWatch(id: lastID, range: random.pick(ranges))
         // Usually in the past, sometimes compacted or in the future.
         if random.happens(60) { options.since = max(1, world.checks.revisions.current + 5 - Int64(random.below(50))) }
-        (options.wantsPrevious, options.wantsProgress) = (random.happens(30), random.happens(50))
-        (options.withoutPuts, options.withoutDeletions) = (random.happens(10), random.happens(10))
+        options.wantsPrevious = random.happens(30)
+        options.wantsProgress = random.happens(50)
+        options.withoutPuts = random.happens(10)
+        options.withoutDeletions = random.happens(10)
         let cursor = WatchCursor(
             options.range, since: options.since, puts: !options.withoutPuts, deletions: !options.withoutDeletions,
             previous: options.wantsPrevious)

@@ -33,7 +33,8 @@ struct OpenedMember {
         var doubt: StateWriter.Doubt?
         let hadMarker = FileOperations.size(directory.stateDatabase + "-checkpoint") ?? 0 > 0
         stateWriter = try StateWriter(directory.stateDatabase, maxV2Events: World.maxV2Events, wal: wal) { doubt = $0 }
-        (hasLostFrames, wasVerifiedDespiteMarker) = (wal.isCorrupted, doubt != nil && hadMarker)
+        hasLostFrames = wal.isCorrupted
+        wasVerifiedDespiteMarker = doubt != nil && hadMarker
         try Verification.quickCheck(log: log, stateWriter: stateWriter)
         stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
         stateMachine = try StateMachine(reader: stateReader, maxV2Events: World.maxV2Events, leases: stateWriter.takeLeases())

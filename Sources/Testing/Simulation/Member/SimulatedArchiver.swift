@@ -41,7 +41,10 @@ final class SimulatedArchiver {
         outbox.observer = self
     }
 
-    func attach(_ machine: StateMachine, _ store: StateWriter) { (machine.isRecording, store.history) = (true, writer) }
+    func attach(_ machine: StateMachine, _ store: StateWriter) {
+        machine.isRecording = true
+        store.history = writer
+     }
 
     // MARK: Recording
 
@@ -87,7 +90,8 @@ final class SimulatedArchiver {
     /// Closes and archives everything at the end of a run. Time jumps past each back-off.
     func drain() throws(StorageError) {
         writer.endSegment()
-        var (rounds, idleRounds): (Int64, Int) = (0, 0)
+        var rounds: Int64 = 0
+        var idleRounds: Int = 0
         while idleRounds < 2 {
             while !pending.isEmpty { try runWork() }
             rounds += 1
@@ -212,7 +216,8 @@ extension World {
             guard let archiver = member.archiver else { return }
             disk.fail(member.loop.host.volume, .write, afterCalls: 0)
             step(member.process) { (_) throws(StorageError) in try archiver.drain() }
-            let (history, progress) = (member.loop.host.history, archiver.writer.progress)
+            let history = member.loop.host.history
+            let progress = archiver.writer.progress
             checks.check { () throws(Violation) in
                 try checks.history.checkGaps(of: history, member.id, upTo: progress.state.index)
             }

@@ -14,7 +14,10 @@ final class SimulatedFiles: ReplicaFiles {
     /// The manifests of received snapshots by path, until they are installed or removed.
     private var verified: [String: CopyManifest] = [:]
 
-    init(_ loop: SimulatedLoop, _ mailbox: ArchiveMailbox?) { (self.loop, self.mailbox) = (loop, mailbox) }
+    init(_ loop: SimulatedLoop, _ mailbox: ArchiveMailbox?) {
+        self.loop = loop
+        self.mailbox = mailbox
+     }
 
     var memberDirectory: String { loop.host.directory.member }
     var divergenceMarker: String { "diverged" }
@@ -121,7 +124,8 @@ final class SimulatedFiles: ReplicaFiles {
     )
         throws(StorageError)
     {
-        let (sender, sent) = (transfer.from.member, transfer.snapshot)
+        let sender = transfer.from.member
+        let sent = transfer.snapshot
         if let reason = replica.snapshots.admit(sent.position, bytes: UInt64(transfer.bytes.count), from: sender) {
             return reply(.rejected(reason))
         }

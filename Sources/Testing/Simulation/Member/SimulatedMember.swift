@@ -124,8 +124,10 @@ final class SimulatedMember {
 
     /// Takes the machine as `inout`, so that it can be inspected without further copies.
     private func observe(_ machine: inout ReplicaMachine) {
-        (role, term) = (machine.core.role, machine.core.term)
-        let (applied, committed) = (machine.core.applied, machine.core.commit)
+        role = machine.core.role
+        term = machine.core.term
+        let applied = machine.core.applied
+        let committed = machine.core.commit
         if committed > committedSeen {
             committedSeen = committed
             if let term = machine.core.term(at: committed) {

@@ -54,7 +54,8 @@ final class SimulatedReadPool: DetachedReads {
     /// The limits are small and random, so that short runs see the history in many chunks.
     func handle(_ request: CatchUpRequest, _ machine: StateMachine) throws(StorageError) -> LoopMessage? {
         guard case .revisions(let query) = request else { preconditionFailure("simulation: no lease has that many keys") }
-        let (maxChanges, maxBytes) = (1 + loop.random.below(50), 1 + loop.random.below(5000))
+        let maxChanges = 1 + loop.random.below(50)
+        let maxBytes = 1 + loop.random.below(5000)
         let pieceLimit = RangeLimit(keys: 1 + maxChanges % 4)
         let bug = loop.world.settings.plantedBug
         func message(_ found: RevisionChunk) -> LoopMessage {

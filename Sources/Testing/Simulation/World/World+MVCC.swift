@@ -53,7 +53,8 @@ extension World {
     /// Starts a read that no client waits for. `SimulatedReads` compares its result with the model.
     func readRandomRange(on member: SimulatedMember) {
         var request = RangeRequest(KeyRange(drawKey(), random.pick([.single, .open, .before(drawKey())])))
-        (request.limit, request.isCountOnly) = (Int64(random.below(4)), random.happens(20))
+        request.limit = Int64(random.below(4))
+        request.isCountOnly = random.happens(20)
         if random.happens(40) { request.revision = checks.revisions.current - Int64(random.below(20)) }
         if random.happens(30) { request.order = .descending }
         if random.happens(30) { request.target = random.pick([.version, .created, .modified, .value]) }
@@ -92,7 +93,8 @@ extension World {
         case 3: return .operation(.delete(DeleteRequest(KeyRange(drawKey(), .before(drawKey())))))
         case 4: return .operation(drawPut(drawKey()))
         default:
-            let (one, other) = (drawKey(), drawKey())
+            let one = drawKey()
+            let other = drawKey()
             let compare = Compare(
                 KeyRange(one), random.pick([.greater, .less]), .modified(checks.revisions.current - Int64(random.below(20))))
             var inner = Txn(compares: [Compare(KeyRange(other), .equal, .version(0))])

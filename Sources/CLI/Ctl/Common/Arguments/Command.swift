@@ -31,8 +31,14 @@ package struct Command: Sendable {
         flags: [Flag] = [],
         operandsBeforeRest: Int = .max, printsYAML: Bool = false, usesKubeadm: Bool = false, action: Action
     ) {
-        (self.name, self.usage, self.argumentsUsage, self.description) = (name, usage, argumentsUsage, description)
-        (self.flags, self.operandsBeforeRest, self.printsYAML, self.action) = (flags, operandsBeforeRest, printsYAML, action)
+        self.name = name
+        self.usage = usage
+        self.argumentsUsage = argumentsUsage
+        self.description = description
+        self.flags = flags
+        self.operandsBeforeRest = operandsBeforeRest
+        self.printsYAML = printsYAML
+        self.action = action
         self.examples = examples
         self.usesKubeadm = usesKubeadm
     }

@@ -14,7 +14,8 @@ enum V2Spelling {
 
     /// Replaces the global flags of API 2, and `--json`, with their equivalents. The values of flags stay as they are.
     static func translated(_ words: [String], extra: [Command] = []) -> [String] {
-        var (result, rest) = ([String](), words[...])
+        var result = [String]()
+        var rest = words[...]
         while let word = rest.first, word != "--" {
             rest.removeFirst()
             let flag = word.prefix { $0 != "=" }

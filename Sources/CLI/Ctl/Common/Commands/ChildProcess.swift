@@ -40,7 +40,8 @@ package enum ChildProcess {
 
     private static func execute(_ words: [String], environment: [String: String], onStart: @Sendable () -> Void) async -> String?
     {
-        let (program, arguments) = (words.first ?? "", Array(words.dropFirst()))
+        let program = words.first ?? ""
+        let arguments = Array(words.dropFirst())
         var path = program
         if !program.contains("/") {
             guard let found = try? await Executable.name(program).resolveExecutablePath(in: .inherit) else {

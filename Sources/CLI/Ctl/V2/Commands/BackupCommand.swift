@@ -10,7 +10,8 @@ enum BackupCommand {
         let flags = invocation.flags
         // `--wal-dir` is not needed, because the data directory records where its log is.
         let walDirectory = flags.optionalString("backup-wal-dir")
-        let (source, target) = (flags.string("data-dir"), flags.string("backup-dir"))
+        let source = flags.string("data-dir")
+        let target = flags.string("backup-dir")
         guard !target.isEmpty else { throw CommandError(lines: "no backup directory provided (use --backup-dir)") }
         let report: Restore.Report
         do {

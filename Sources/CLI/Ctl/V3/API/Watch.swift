@@ -23,7 +23,8 @@ extension V3 {
         mutating func run(requestsProgress: Bool = false, _ consume: (Etcdserverpb_WatchResponse) async throws -> Bool)
             async throws
         {
-            var (isFinished, wantsProgress) = (false, requestsProgress)
+            var isFinished = false
+            var wantsProgress = requestsProgress
             var mayLogIn = true
             while !isFinished {
                 let creation = Etcdserverpb_WatchCreateRequest.with {

@@ -77,7 +77,8 @@ extension V3 {
 
         @Sendable static func dataScale(_ invocation: Invocation) async throws {
             let (keys, clients) = try model(invocation, sizes)
-            let (prefix, console) = (invocation.flags.string("prefix"), invocation.console)
+            let prefix = invocation.flags.string("prefix")
+            let console = invocation.console
             let client = try await invocation.connect()
             try await requireEmpty(prefix, client)
             let before = try await residentMemory(client, "before")

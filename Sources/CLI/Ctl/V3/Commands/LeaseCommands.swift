@@ -12,7 +12,8 @@ extension V3 {
             let seconds = try Int64(parsing: invocation.arguments[0]) { CommandError(usage: "bad TTL (\($0))") }
             let response = try await call(
                 .leaseGrant, .with { $0.ttl = seconds }, with: invocation.connect(), prefix: "failed to grant lease")
-            let (id, granted) = (response.id, response.ttl)
+            let id = response.id
+            let granted = response.ttl
             try invocation.printer.print(
                 lease: response.header, simple: { $0.add("lease \(GoFormat.lease(id)) granted with TTL(\(granted)s)") },
                 fields: ["\"ID\" : \(invocation.printer.text(ofLease: id))", "\"TTL\" : \(granted)"],
@@ -34,7 +35,8 @@ extension V3 {
                 $0.keys = wantsKeys
             }
             let response = try await call(.leaseTimeToLive, request, with: invocation.connect())
-            let (remaining, granted) = (response.ttl, response.grantedTtl)
+            let remaining = response.ttl
+            let granted = response.grantedTtl
             let keys = response.keys.map { Array($0) }
             var line = Array("lease \(GoFormat.lease(id)) granted with TTL(\(granted)s), remaining(\(remaining)s)".utf8)
             if granted == 0, remaining == -1 {

@@ -9,7 +9,8 @@ extension V3 {
                 throw CommandError(usage: "lock takes a lock name argument and an optional command to execute")
             }
             let program = Array(invocation.arguments.dropFirst())
-            let (client, context) = (try await invocation.connect(), invocation.context)
+            let client = try await invocation.connect()
+            let context = invocation.context
             let session = try await Session(client, seconds: invocation.flags.int("ttl"))
             do {
                 try await session.withTurn(in: name, context: context) { key, state in
@@ -50,7 +51,8 @@ extension V3 {
         private static let sessionSeconds: Int64 = 60
 
         @Sendable static func run(_ invocation: Invocation) async throws {
-            let (arguments, listens) = (invocation.arguments, invocation.flags.bool("listen"))
+            let arguments = invocation.arguments
+            let listens = invocation.flags.bool("listen")
             guard arguments.count == 1 || arguments.count == 2 else {
                 throw CommandError(usage: "elect takes one election name argument and an optional proposal argument")
             }

@@ -68,7 +68,8 @@ extension V3 {
                 $0.rangeEnd = Data(range.end)
             }
             let response = try await invocation.connect().call(.roleRevokePermission, request)
-            let (key, end) = (arguments[1], String(decoding: range.end, as: UTF8.self))
+            let key = arguments[1]
+            let end = String(decoding: range.end, as: UTF8.self)
             let subject =
                 end.isEmpty ? "key \(key)" : range.end == KeyRange.zero ? "range [\(key), <open ended>" : "range [\(key), \(end))"
             try invocation.printer.print(
@@ -76,7 +77,8 @@ extension V3 {
         }
 
         private static func range(_ flags: ParsedFlags, _ keys: [[UInt8]]) throws(CommandError) -> KeyRange {
-            let (isPrefix, isOpen) = (flags.bool("prefix"), flags.bool("from-key"))
+            let isPrefix = flags.bool("prefix")
+            let isOpen = flags.bool("from-key")
             guard !isPrefix || !isOpen else {
                 throw CommandError(usage: "--from-key and --prefix flags are mutually exclusive")
             }
@@ -120,7 +122,8 @@ extension V3.Printer {
     }
 
     private static func line(_ permission: Authpb_Permission) -> [UInt8] {
-        let (key, end) = (Array(permission.key), Array(permission.rangeEnd))
+        let key = Array(permission.key)
+        let end = Array(permission.rangeEnd)
         guard !end.isEmpty else { return Array("\t".utf8) + key }
         var line = Array("\t[".utf8) + key + Array(", ".utf8)
         line += end == V3.KeyRange.zero ? Array("<open ended>".utf8) : end + Array(")".utf8)

@@ -22,7 +22,8 @@ extension V3 {
             let options = invocation.options
             do {
                 let target = SnapshotSink(path)
-                var (remainingBytes, received): (UInt64?, UInt64) = (nil, 0)
+                var remainingBytes: UInt64? = nil
+                var received: UInt64 = 0
                 invocation.console.startProgress("waiting for the server's copy")
                 try await client.stream(.snapshot, [.init()], timeout: options.hasCommandTimeout ? options.commandTimeout : nil) {
                     chunk in
@@ -115,7 +116,10 @@ extension V3 {
                 invocation.console.errorLine(
                     "note: only v3 keys are counted; the number of v2 keys and directories in this backup is \(found.nodes)")
             }
-            let (hash, revision, keys, bytes) = (found.hash, found.revision, found.keys, Int64(found.bytes))
+            let hash = found.hash
+            let revision = found.revision
+            let keys = found.keys
+            let bytes = Int64(found.bytes)
             let row = [GoFormat.hex(UInt64(hash)), "\(revision)", "\(keys)", GoFormat.size(bytes)]
             try invocation.printer.print(
                 simple: { $0.add(rows: [row]) },

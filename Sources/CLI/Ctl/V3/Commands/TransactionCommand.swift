@@ -55,7 +55,9 @@ extension V3 {
                 throw inputError("malformed comparison: \(text)")
             }
             let target = String(decoding: line[..<parenthesis], as: UTF8.self)
-            var (key, sign, value): ([UInt8], String, [UInt8]) = ([], "", [])
+            var key: [UInt8] = []
+            var sign: String = ""
+            var value: [UInt8] = []
             /// The error includes the parts parsed so far.
             func malformed() -> CommandError {
                 inputError(

@@ -13,7 +13,8 @@ extension V3 {
             guard !invocation.context.isAPIExplicit, invocation.flags.given.isDisjoint(with: selectors),
                 invocation.options.format == .simple, !invocation.options.isHexadecimal, let key = invocation.arguments.first
             else { return nil }
-            (self.key, self.invocation) = (key, invocation)
+            self.key = key
+            self.invocation = invocation
         }
 
         /// Prints the v2 value. Returns false if there is none, or if the v2 API is off or denies access.

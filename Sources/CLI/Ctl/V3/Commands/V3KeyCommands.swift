@@ -85,8 +85,10 @@ extension V3 {
             request.limit = flags.int("limit")
             request.revision = max(flags.int("rev"), 0)
             request.serializable = isSerializable
-            (request.minCreateRevision, request.maxCreateRevision) = (flags.int("min-create-rev"), flags.int("max-create-rev"))
-            (request.minModRevision, request.maxModRevision) = (flags.int("min-mod-rev"), flags.int("max-mod-rev"))
+            request.minCreateRevision = flags.int("min-create-rev")
+            request.maxCreateRevision = flags.int("max-create-rev")
+            request.minModRevision = flags.int("min-mod-rev")
+            request.maxModRevision = flags.int("max-mod-rev")
             request.keysOnly = flags.bool("keys-only")
             request.countOnly = flags.bool("count-only")
             return request

@@ -62,7 +62,8 @@ extension V3 {
 
         @Sendable static func run(_ invocation: Invocation) async throws {
             let environment = invocation.context.environment
-            let (key, end) = (environment["ETCDCTL_WATCH_KEY"] ?? "", environment["ETCDCTL_WATCH_RANGE_END"] ?? "")
+            let key = environment["ETCDCTL_WATCH_KEY"] ?? ""
+            let end = environment["ETCDCTL_WATCH_RANGE_END"] ?? ""
             guard !key.isEmpty || end.isEmpty else {
                 throw CommandError(usage: "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=\(GoFormat.quoted(end))")
             }

@@ -117,7 +117,8 @@ final class CatchUpReads: DetachedReads, @unchecked Sendable {
     private func bufferedRest(of query: CatchUpQuery, _ machine: StateMachine) throws(StorageError) -> (
         from: Int64, events: [MVCCEvent], next: Int64
     )? {
-        let (stored, current) = (machine.storedRevision, machine.revisions.current)
+        let stored = machine.storedRevision
+        let current = machine.revisions.current
         guard query.cursor == nil, stored < current, current - query.from < Self.shortCatchUpRevisions else { return nil }
         var rest = query
         rest.from = stored + 1

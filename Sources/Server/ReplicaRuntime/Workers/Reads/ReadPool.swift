@@ -81,7 +81,9 @@ final class ReadPool: Sendable {
 
     /// The pool is suspended at first.
     init(name: String, maxThreads: Int, hasLowPriority: Bool = false, _ environment: Environment) {
-        (self.name, self.hasLowPriority, self.environment) = (name, hasLowPriority, environment)
+        self.name = name
+        self.hasLowPriority = hasLowPriority
+        self.environment = environment
         // A connection takes two file descriptors, which count against the few that are reserved for files.
         self.maxThreads = min(maxThreads, max(1, sysconf(Int32(_SC_OPEN_MAX)) / 64))
     }
@@ -111,7 +113,10 @@ final class ReadPool: Sendable {
     /// Blocks until all connections are closed. Queued jobs wait for `resume`.
     func suspend() {
         let idle = state.withLockedValue { state in
-            defer { (state.idle, state.source) = ([], nil) }
+            defer {
+                state.idle = []
+                state.source = nil
+             }
             state.waking += state.idle.count
             return state.idle
         }
@@ -124,7 +129,11 @@ final class ReadPool: Sendable {
         let source = Source(files: FilePresence(database: environment.path), buffers: buffers)
         // This thread does not use it again.
         nonisolated(unsafe) let file = try open(source)
-        state.withLockedValue { ($0.source, $0.threads, $0.starting) = (source, 1, 1) }
+        state.withLockedValue {
+            $0.source = source
+            $0.threads = 1
+            $0.starting = 1
+         }
         WorkerThread(name: name) { [self] in run(file, isResident: true) }.detach()
         wakeThreads()
     }
@@ -198,7 +207,9 @@ final class ReadPool: Sendable {
     }
 
     private func runJobs(_ file: RevisionReader) throws(StorageError) {
-        var (results, usage, start) = (ReadResults(), ThreadUsage(), WallClock.monotonic)
+        var results = ReadResults()
+        var usage = ThreadUsage()
+        var start = WallClock.monotonic
         while let job = state.withLockedValue({ $0.takeJob(at: start) }) {
             if let result = try job.run(file) { results.append(result) }
             let nanoseconds = WallClock.monotonic - start

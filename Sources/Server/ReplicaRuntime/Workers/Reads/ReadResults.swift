@@ -57,6 +57,8 @@ struct ReadResults {
             next.queue.post(next.batch)
         }
         messages = []
-        (count, messageBytes, pageBytes) = (0, 0, 0)
+        count = 0
+        messageBytes = 0
+        pageBytes = 0
     }
 }
