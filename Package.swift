@@ -1,8 +1,8 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// This is the one list of allowed imports, so a new dependency is a design decision. `ModuleBoundaryTests` reads it as text, and
-// checks it against the sources and the rules in docs/architecture/overview.md.
+// This is the one list of allowed imports, so a new dependency is a design decision. `ModuleBoundaryTests` reads it as
+// text, and checks it against the sources and the rules in docs/architecture/overview.md.
 //
 // Release builds keep Swift's run-time checks (exclusivity, overflow, bounds): a trap is better than corrupted state.
 // `ArchitectureTests` verifies that nothing turns them off.
@@ -58,7 +58,8 @@ let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-colle
 let subprocess: Target.Dependency = .product(name: "Subprocess", package: "swift-subprocess")
 let jwt: Target.Dependency = .product(name: "JWTKit", package: "jwt-kit")
 let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
-/// Only other libraries import these. They are named so that their versions can be pinned without a warning about unused packages.
+/// Only other libraries import these. They are named so that their versions can be pinned without a warning about
+/// unused packages.
 let indirect: [Target.Dependency] = [
     .product(name: "Atomics", package: "swift-atomics"),
     .product(name: "RealModule", package: "swift-numerics"),
@@ -101,9 +102,12 @@ let targets: [Target] = [
     .target(
         name: "Migrations", path: "migrations", exclude: ["README.md"],
         resources: migrations.map { .embedInCode("\($0).sql") }, swiftSettings: settings),
-    module("Storage/StorageFiles", ["OperatorText", "CZstd", "SQLite", "Migrations", "Raft", "Members", "Codec", "History"]),
     module(
-        "Storage/RaftLog", ["StorageFiles", "SQLite", "Migrations", "Raft", "MVCC", "Members", "Codec", "History", algorithms]),
+        "Storage/StorageFiles",
+        ["OperatorText", "CZstd", "SQLite", "Migrations", "Raft", "Members", "Codec", "History"]),
+    module(
+        "Storage/RaftLog",
+        ["StorageFiles", "SQLite", "Migrations", "Raft", "MVCC", "Members", "Codec", "History", algorithms]),
     module(
         "Storage/StateStore",
         ["StorageFiles", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History", algorithms, deque]),
@@ -113,27 +117,32 @@ let targets: [Target] = [
     module(
         "Storage/HistoryStore",
         [
-            "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members",
+            "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "SQLite", "Raft", "V2Store", "MVCC", "Auth",
+            "Members",
             "Codec", "History", "Primitives",
         ]),
     module(
         "Storage/Repair",
         [
-            "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "SQLite", "Raft", "V2Store", "MVCC", "Auth",
+            "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "SQLite", "Raft", "V2Store",
+            "MVCC", "Auth",
             "Members", "Codec", "History",
         ]),
     module(
         "Storage/Workers",
         [
-            "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "ReplicaCore", "Replication", "Raft",
+            "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "ReplicaCore", "Replication",
+            "Raft",
             "V2Store", "MVCC", "Auth", "Codec", "History", deque,
         ]),
     // Network and server.
     module(
         "Server/ReplicaRuntime",
         [
-            "OperatorText", "Background", "Primitives", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore",
-            "StateTransfer", "HistoryStore", "Repair", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth", "Members",
+            "OperatorText", "Background", "Primitives", "Replication", "ReplicaCore", "StorageFiles", "RaftLog",
+            "StateStore",
+            "StateTransfer", "HistoryStore", "Repair", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth",
+            "Members",
             "Codec", "History", "Workers", logging, deque,
         ] + nio),
     module("Server/InspectProto", ["Codec", "GoCompat", "History", "MVCC"]),
@@ -150,7 +159,8 @@ let targets: [Target] = [
     module(
         "Net/Discovery",
         [
-            "EtcdClient", "GoCompat", "CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Members", "Codec",
+            "EtcdClient", "GoCompat", "CResolver", "HTTPTransport", "GRPCTransport", "TLS", "EtcdProto", "Members",
+            "Codec",
             protobuf,
         ]),
     module("Net/Proxy", ["Primitives", "GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
@@ -161,26 +171,30 @@ let targets: [Target] = [
     module(
         "Server/APICommon",
         [
-            "Auth", "Background", "Bcrypt", "Codec", "Primitives", "GoCompat", "HTTPTransport", "History", "InspectProto", "MVCC",
+            "Auth", "Background", "Bcrypt", "Codec", "Primitives", "GoCompat", "HTTPTransport", "History",
+            "InspectProto", "MVCC",
             "ReplicaCore", "ReplicaRuntime", jwt, logging, protobuf,
         ] + nio + crypto),
     module(
         "Server/V2API",
         [
-            "APICommon", "Auth", "Background", "Codec", "Primitives", "GoCompat", "HTTPTransport", "ReplicaCore", "ReplicaRuntime",
+            "APICommon", "Auth", "Background", "Codec", "Primitives", "GoCompat", "HTTPTransport", "ReplicaCore",
+            "ReplicaRuntime",
             "V2Store",
         ]
             + nio),
     module(
         "Server/V3API",
         [
-            "APICommon", "Auth", "Background", "Bcrypt", "Codec", "EtcdProto", "Primitives", "GRPCTransport", "GoCompat",
+            "APICommon", "Auth", "Background", "Bcrypt", "Codec", "EtcdProto", "Primitives", "GRPCTransport",
+            "GoCompat",
             "HTTPTransport", "MVCC", "ReplicaCore", "ReplicaRuntime", algorithms, deque, protobuf, webSocket,
         ] + nio + crypto),
     module(
         "Server/ClientAPI",
         [
-            "TLS", "APICommon", "Auth", "Background", "Codec", "Primitives", "GRPCTransport", "GoCompat", "HTTPTransport",
+            "TLS", "APICommon", "Auth", "Background", "Codec", "Primitives", "GRPCTransport", "GoCompat",
+            "HTTPTransport",
             "History",
             "InspectProto",
             "MVCC", "Members", "ReplicaCore", "ReplicaRuntime", "V2API", "V2Store", "V3API",
@@ -189,8 +203,10 @@ let targets: [Target] = [
     module(
         "Server/Server",
         [
-            "OperatorText", "Background", "GoCompat", "V3API", "APICommon", "ClientAPI", "GRPCTransport", "Discovery", "Proxy",
-            "Replication", "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "StorageFiles", "RaftLog",
+            "OperatorText", "Background", "GoCompat", "V3API", "APICommon", "ClientAPI", "GRPCTransport", "Discovery",
+            "Proxy",
+            "Replication", "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "StorageFiles",
+            "RaftLog",
             "StateStore", "StateTransfer", "HistoryStore", "Repair", "Recovery", "Raft", "V2Store", "Members", "Codec",
             logging,
         ]
@@ -211,7 +227,8 @@ let targets: [Target] = [
     module(
         "Storage/Recovery",
         [
-            "GoCompat", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair", "EtcdFormats",
+            "GoCompat", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair",
+            "EtcdFormats",
             "Bcrypt", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History", "OperatorText",
         ]),
     module("CLI/Kubernetes", ["GoCompat", "History"]),
@@ -220,14 +237,16 @@ let targets: [Target] = [
         "CLI/Ctl",
         [
             "EtcdClient", "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery", "EtcdFormats",
-            "EtcdProto", "V2Store", "OperatorText", "History", "Presentation", "ProcessSupport", "StorageFiles", protobuf, subprocess,
+            "EtcdProto", "V2Store", "OperatorText", "History", "Presentation", "ProcessSupport", "StorageFiles",
+            protobuf, subprocess,
         ]
             + nio),
     module(
         "CLI/InspectCtl",
         [
             "GoCompat", "Ctl", "EtcdFormats", "EtcdProto", "HTTPTransport", "History", "HistoryStore", "InspectProto",
-            "Kubernetes", "MVCC", "OperatorText", "Presentation", "ProcessSupport", "Recovery", "StateStore", "StorageFiles", protobuf,
+            "Kubernetes", "MVCC", "OperatorText", "Presentation", "ProcessSupport", "Recovery", "StateStore",
+            "StorageFiles", protobuf,
         ]),
     module(
         "CLI/Recorder",
@@ -261,14 +280,20 @@ let targets: [Target] = [
     tests("CodecTests", ["TestSupport", "Members", "Codec", "Raft", "V2Store", "MVCC", "Auth"]),
     tests(
         "ReplicaCoreTests",
-        ["TestDoubles", "TestSupport", "Replication", "ReplicaCore", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec"]),
-    tests("PresentationTests", ["GoCompat", "Kubernetes", "OperatorText", "Presentation", "ProcessSupport", "History", "MVCC"]),
+        [
+            "TestDoubles", "TestSupport", "Replication", "ReplicaCore", "Raft", "V2Store", "MVCC", "Auth", "Members",
+            "Codec",
+        ]),
+    tests(
+        "PresentationTests",
+        ["GoCompat", "Kubernetes", "OperatorText", "Presentation", "ProcessSupport", "History", "MVCC"]),
     tests("GoCompatTests", ["GoCompat"]),
     tests("SQLiteTests", ["TestSupport", "SQLite"]),
     tests(
         "StorageTests",
         [
-            "TestDoubles", "TestSupport", "History", "Recovery", "StorageFiles", "RaftLog", "StateStore", "StateTransfer",
+            "TestDoubles", "TestSupport", "History", "Recovery", "StorageFiles", "RaftLog", "StateStore",
+            "StateTransfer",
             "HistoryStore", "Repair", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec",
         ]),
     tests(
@@ -281,7 +306,8 @@ let targets: [Target] = [
     tests("DiscoveryTests", ["Discovery", "HTTPTransport"] + nio),
     tests("ProxyTests", ["TestSupport", "Proxy", "HTTPTransport", logging] + nio),
     .target(
-        name: "TestCertificates", dependencies: certificates + crypto, path: "Tests/TestCertificates", swiftSettings: settings),
+        name: "TestCertificates", dependencies: certificates + crypto, path: "Tests/TestCertificates",
+        swiftSettings: settings),
     tests("TLSTests", ["TestSupport", "TLS", "TestCertificates"] + nio + nioTLS),
     tests("HTTPTransportTests", ["TestSupport", "TestCertificates", "HTTPTransport", "TLS"] + nio + nioTLS),
     tests(
@@ -299,37 +325,45 @@ let targets: [Target] = [
     tests(
         "ClientAPITests",
         [
-            "TestDoubles", "Background", "GoCompat", "TestSupport", "V3API", "V2API", "APICommon", "ClientAPI", "ReplicaCore",
-            "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store", "MVCC", "Auth", "History", "InspectProto", "Codec",
+            "TestDoubles", "Background", "GoCompat", "TestSupport", "V3API", "V2API", "APICommon", "ClientAPI",
+            "ReplicaCore",
+            "ReplicaRuntime", "HTTPTransport", "EtcdProto", "V2Store", "MVCC", "Auth", "History", "InspectProto",
+            "Codec",
             "FuzzTargets", protobuf, .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + crypto,
         exclude: ["Transcripts"]),
     tests(
         "ServerTests",
         [
-            "GoCompat", "TestCertificates", "OperatorText", "Server", "V3API", "ClientAPI", "Discovery", "TLS", "PeerTransport",
+            "GoCompat", "TestCertificates", "OperatorText", "Server", "V3API", "ClientAPI", "Discovery", "TLS",
+            "PeerTransport",
             "Codec", logging,
         ] + nio),
     tests(
         "SimulationTests",
         [
-            "TestDoubles", "TestSupport", "Simulation", "CSimulatedDisk", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore",
+            "TestDoubles", "TestSupport", "Simulation", "CSimulatedDisk", "ReplicaCore", "StorageFiles", "RaftLog",
+            "StateStore",
             "SQLite", "Raft", "V2Store", "MVCC", "Codec",
         ]),
     tests(
-        "EtcdFormatsTests", ["TestSupport", "EtcdFormats", "EtcdProto", "StorageFiles", "V2Store", "MVCC", "Auth", "Codec"],
+        "EtcdFormatsTests",
+        ["TestSupport", "EtcdFormats", "EtcdProto", "StorageFiles", "V2Store", "MVCC", "Auth", "Codec"],
         exclude: ["etcd-3.4.tar.gz"]),
     tests(
         "RecoveryTests",
         [
-            "TestDoubles", "EtcdFormats", "OperatorText", "Presentation", "TestSupport", "History", "Recovery", "StorageFiles",
-            "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC",
+            "TestDoubles", "EtcdFormats", "OperatorText", "Presentation", "TestSupport", "History", "Recovery",
+            "StorageFiles",
+            "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair", "SQLite", "CSQLite", "Raft", "V2Store",
+            "MVCC",
             "Members", "Codec",
         ]),
     tests(
         "CtlTests",
         [
-            "GoCompat", "TestCertificates", "Ctl", "InspectCtl", "Utl", "OperatorText", "Discovery", "EtcdProto", "GRPCTransport",
+            "GoCompat", "TestCertificates", "Ctl", "InspectCtl", "Utl", "OperatorText", "Discovery", "EtcdProto",
+            "GRPCTransport",
             "History",
             "HTTPTransport", "TLS",
             protobuf,
@@ -337,8 +371,10 @@ let targets: [Target] = [
     tests(
         "EndToEndTests",
         [
-            "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "StorageFiles", "RaftLog", "StateStore",
-            "StateTransfer", "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "OperatorText", "Presentation", "EtcdProto",
+            "TestSupport", "TestCertificates", "HTTPTransport", "TLS", "Simulation", "StorageFiles", "RaftLog",
+            "StateStore",
+            "StateTransfer", "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "OperatorText", "Presentation",
+            "EtcdProto",
             "GRPCTransport", "etclite", "APICommon", "V3API", "ClientAPI", "FuzzTargets", "Recovery", protobuf,
         ] + nio,
         exclude: ["Clients", "Costs/budgets.txt", "Costs/counters.c"]),
@@ -346,8 +382,10 @@ let targets: [Target] = [
         name: "FuzzTargets",
         dependencies: [
             "TestDoubles", "APICommon", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport",
-            "PeerTransport", "EtcdProto", "Recovery", "History", "TLS", "TestCertificates", "CVFS", "EtcdFormats", "StorageFiles",
-            "StateStore", "StateTransfer", "HistoryStore", "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members",
+            "PeerTransport", "EtcdProto", "Recovery", "History", "TLS", "TestCertificates", "CVFS", "EtcdFormats",
+            "StorageFiles",
+            "StateStore", "StateTransfer", "HistoryStore", "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth",
+            "Members",
             "Codec", protobuf, "GoCompat", "InspectProto", "Kubernetes", "OperatorText", "Presentation",
             .product(name: "NIOEmbedded", package: "swift-nio"),
         ] + nio + nioTLS + certificates,
@@ -359,7 +397,8 @@ let targets: [Target] = [
 
 let package = Package(
     name: "etclite",
-    // One executable, which behaves according to its name. The scripts in tools/ build it once and link the other names to it.
+    // One executable, which behaves according to its name. The scripts in tools/ build it once and link the other names
+    // to it.
     products: ["etclite", "etclitectl", "etcliteutl"].map { .executable(name: $0, targets: ["etclite"]) },
     dependencies: [
         .package(url: "https://github.com/apple/swift-nio", exact: "2.101.2"),

@@ -1,5 +1,5 @@
-/// The numbered SQL migrations, embedded in the binary. `log` is for `log.db`, `tree` for the state database, and `history`
-/// for log segments. See README.md in this directory for the rules.
+/// The numbered SQL migrations, embedded in the binary. `log` is for `log.db`, `tree` for the state database, and
+/// `history` for log segments. See README.md in this directory for the rules.
 package enum Migrations {
     package struct File: Sendable {
         package let number: Int

@@ -5,7 +5,9 @@ import Testing
 struct DocumentationTests {
     private static let documents =
         SourceTree.names(in: ".").filter { $0.hasSuffix(".md") }
-        + ["docs", "migrations", "Sources", ".github", "Tests", "tools"].flatMap { SourceTree.files(in: $0, ending: ".md") }
+        + ["docs", "migrations", "Sources", ".github", "Tests", "tools"].flatMap {
+            SourceTree.files(in: $0, ending: ".md")
+        }
 
     @Test("Every relative link in a Markdown file leads to a file or directory")
     func relativeLinksResolve() throws {
@@ -29,7 +31,9 @@ struct DocumentationTests {
 
     @Test("Every Markdown file that a source, test or script cites exists")
     func citedDocumentsExist() throws {
-        let paths = ["Package.swift", "Containerfile"] + code(in: ["Sources", "Tests", "tools", "migrations", ".ci", ".github"])
+        let paths =
+            ["Package.swift", "Containerfile"]
+            + code(in: ["Sources", "Tests", "tools", "migrations", ".ci", ".github"])
         for file in try paths.map(SearchableFile.init) {
             for cited in file.citedDocuments {
                 #expect(exists(cited) || exists(file.directory + cited), "\(file.path) cites \(cited)")
@@ -78,18 +82,22 @@ struct DocumentationTests {
     @Test("Sources, tools and documents use no retired word")
     func retiredWordsAreAbsent() throws {
         let retired = [
-            "whoever", "somebody", "anew", "in vain", "cellar", "corridor", "desk", "door", "hindrance", "refuse", "refused",
+            "whoever", "somebody", "anew", "in vain", "cellar", "corridor", "desk", "door", "hindrance", "refuse",
+            "refused",
             "refusal", "damage", "damaged", "rangeAccess",
         ]
         // The terms of TCP and HTTP/2, and the directory `member/damaged`.
         let exceptions = [
-            "connection refused", "refused connection", "isRefused", "allRefused", "refusedURLs", "refusedStream", "/damaged",
+            "connection refused", "refused connection", "isRefused", "allRefused", "refusedURLs", "refusedStream",
+            "/damaged",
             "damaged/",
         ]
         let words = retired + retired.map { $0.prefix(1).uppercased() + $0.dropFirst() }
         for file in try (code(in: ["Sources", "tools"]) + Self.documents).map(SearchableFile.init) {
             for word in words where file.contains(word: word) {
-                let text = exceptions.reduce(try SourceTree.text(file.path)) { $0.replacingOccurrences(of: $1, with: " ") }
+                let text = exceptions.reduce(try SourceTree.text(file.path)) {
+                    $0.replacingOccurrences(of: $1, with: " ")
+                }
                 let rest = SearchableFile(path: file.path, bytes: Array(text.utf8))
                 if rest.contains(word: word) { Issue.record("\(file.path) uses \"\(word)\"") }
             }
@@ -100,7 +108,9 @@ struct DocumentationTests {
     func docCommentsAreStatements() throws {
         let openings = ["What", "Who", "Whose", "Why"].map { "/// " + $0 }
         for file in try code(in: ["Sources", "tools"]).map(SearchableFile.init) {
-            for opening in openings where file.contains(word: opening) { Issue.record("\(file.path) has \"\(opening)\"") }
+            for opening in openings where file.contains(word: opening) {
+                Issue.record("\(file.path) has \"\(opening)\"")
+            }
         }
     }
 
@@ -121,10 +131,14 @@ struct DocumentationTests {
 
     /// All files except documents and archives.
     private func code(in directories: [String]) -> [String] {
-        directories.flatMap { SourceTree.files(in: $0, ending: "") }.filter { !$0.hasSuffix(".md") && !$0.hasSuffix(".gz") }
+        directories.flatMap { SourceTree.files(in: $0, ending: "") }.filter {
+            !$0.hasSuffix(".md") && !$0.hasSuffix(".gz")
+        }
     }
 
-    private func exists(_ path: String) -> Bool { FileManager.default.fileExists(atPath: SourceTree.root.path + "/" + path) }
+    private func exists(_ path: String) -> Bool {
+        FileManager.default.fileExists(atPath: SourceTree.root.path + "/" + path)
+    }
 }
 
 /// Looks names up in the code, without its comments.
@@ -150,7 +164,8 @@ private struct NameIndex {
     }
 }
 
-/// A file that is searched with `strstr`, because `Regex` and `String` are too slow for the whole tree in an unoptimized build.
+/// A file that is searched with `strstr`, because `Regex` and `String` are too slow for the whole tree in an
+/// unoptimized build.
 private struct SearchableFile {
     let path: String
     /// Ends with a NUL byte.
@@ -178,7 +193,8 @@ private struct SearchableFile {
     /// The relative links that have a fragment. The path is empty for a section of this file.
     var sectionLinks: [(path: String, section: String)] {
         offsets(of: "](").compactMap { offset in
-            let link = String(decoding: bytes[(offset + 2)...].prefix { $0 != 0 && !") \n".utf8.contains($0) }, as: UTF8.self)
+            let link = String(
+                decoding: bytes[(offset + 2)...].prefix { $0 != 0 && !") \n".utf8.contains($0) }, as: UTF8.self)
             let parts = link.split(separator: "#", omittingEmptySubsequences: false)
             return parts.count == 2 && !link.contains(":") ? (String(parts[0]), String(parts[1])) : nil
         }
@@ -187,8 +203,11 @@ private struct SearchableFile {
     /// The fragments that GitHub derives from the headings below the title.
     var anchors: [String] {
         offsets(of: "\n#").map { offset in
-            let line = String(decoding: bytes[(offset + 1)...].prefix { $0 != 0 && $0 != UInt8(ascii: "\n") }, as: UTF8.self)
-            let kept = line.drop { "# ".contains($0) }.lowercased().filter { $0.isLetter || $0.isNumber || " -_".contains($0) }
+            let line = String(
+                decoding: bytes[(offset + 1)...].prefix { $0 != 0 && $0 != UInt8(ascii: "\n") }, as: UTF8.self)
+            let kept = line.drop { "# ".contains($0) }.lowercased().filter {
+                $0.isLetter || $0.isNumber || " -_".contains($0)
+            }
             return kept.replacing(" ", with: "-")
         }
     }
@@ -206,9 +225,12 @@ private struct SearchableFile {
 
     /// The paths that begin with a directory of the repository's root, except patterns.
     var citedPaths: [String] {
-        ["Sources/", "Tests/", "tools/", "docs/", "migrations/", ".ci/", ".github/"].flatMap(offsets).compactMap { offset in
+        ["Sources/", "Tests/", "tools/", "docs/", "migrations/", ".ci/", ".github/"].flatMap(offsets).compactMap {
+            offset in
             let path = bytes[offset...].prefix(while: isPartOfPath)
-            guard offset == 0 || !isPartOfPath(bytes[offset - 1]), !"*{".utf8.contains(bytes[path.endIndex]) else { return nil }
+            guard offset == 0 || !isPartOfPath(bytes[offset - 1]), !"*{".utf8.contains(bytes[path.endIndex]) else {
+                return nil
+            }
             return String(decoding: path.last == UInt8(ascii: ".") ? path.dropLast() : path, as: UTF8.self)
         }
     }
@@ -234,7 +256,8 @@ private struct SearchableFile {
     /// Whether the whole name occurs outside a comment.
     func uses(_ name: String) -> Bool {
         offsets(of: name).contains {
-            ($0 == 0 || !isAlphanumeric(bytes[$0 - 1])) && !isAlphanumeric(bytes[$0 + name.utf8.count]) && !isInComment($0)
+            ($0 == 0 || !isAlphanumeric(bytes[$0 - 1])) && !isAlphanumeric(bytes[$0 + name.utf8.count])
+                && !isInComment($0)
         }
     }
 

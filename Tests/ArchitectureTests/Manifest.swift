@@ -23,7 +23,9 @@ struct Manifest {
             var declared: Set<String> = []
             for (position, part) in parts.enumerated().dropFirst(2) {
                 if position.isMultiple(of: 2) {
-                    for word in part.split(whereSeparator: { !$0.isLetter }) { declared.formUnion(products[String(word)] ?? []) }
+                    for word in part.split(whereSeparator: { !$0.isLetter }) {
+                        declared.formUnion(products[String(word)] ?? [])
+                    }
                 } else if part.first?.isUppercase == true, !part.contains("/") {
                     declared.insert(part)
                 }

@@ -4,7 +4,9 @@ import Testing
 struct MigrationTests {
     @Test("Migrations are numbered without a gap, and the files, the catalogue and Package.swift agree")
     func filesCatalogueAndManifestAgree() throws {
-        let files = SourceTree.files(in: "migrations", ending: ".sql").map { $0.dropFirst("migrations/".count).dropLast(4) }.map(
+        let files = SourceTree.files(in: "migrations", ending: ".sql").map {
+            $0.dropFirst("migrations/".count).dropLast(4)
+        }.map(
             String.init)
         #expect(!files.isEmpty)
         for (position, file) in files.enumerated() {
@@ -20,7 +22,9 @@ struct MigrationTests {
         let lines = catalogue.matches(
             of: /File\(number: (\d+), format: \d+, title: "([^"]*)", sql: text\(PackageResources\._(\w+)_sql\)\)/)
         // The generated identifier has an underscore in place of the leading digit.
-        let named = lines.map { (Int($0.output.1) ?? 0, String($0.output.3), String($0.output.2)) }.sorted { $0.0 < $1.0 }
+        let named = lines.map { (Int($0.output.1) ?? 0, String($0.output.3), String($0.output.2)) }.sorted {
+            $0.0 < $1.0
+        }
         #expect(named.map(\.0) == Array(1..<1 + files.count))
         #expect(named.map { "0" + $0.1 } == files)
         let titles = files.map { String($0.dropFirst(5)).split(separator: "_").joined(separator: " ") }
@@ -38,7 +42,8 @@ struct MigrationTests {
 
     @Test("The patch from which the upgrade test builds its second program still applies")
     func nextReleasePatchApplies() throws {
-        let files = try SourceTree.text("tools/release-tests/next-release.patch").split(separator: "\n--- a/").dropFirst()
+        let files = try SourceTree.text("tools/release-tests/next-release.patch").split(separator: "\n--- a/")
+            .dropFirst()
         #expect(!files.isEmpty)
         for file in files {
             let path = String(file.prefix { $0 != "\n" })
@@ -57,7 +62,8 @@ struct MigrationTests {
         let catalogue = try SourceTree.text("migrations/Migrations.swift")
         for kind in ["log", "tree", "history"] {
             let list =
-                try #require(catalogue.firstMatch(of: try Regex("static let \(kind): \\[File\\] = \\[([^\\]]*)\\]"))).output[1]
+                try #require(catalogue.firstMatch(of: try Regex("static let \(kind): \\[File\\] = \\[([^\\]]*)\\]")))
+                .output[1]
                 .substring ?? ""
             let titles = list.matches(of: /title: "([^"]*)"/).map { String($0.output.1) }
             #expect(!titles.isEmpty && titles.allSatisfy { $0.hasPrefix(kind + " ") }, "\(kind): \(titles)")

@@ -15,7 +15,9 @@ private enum Boundaries {
     ]
 
     /// The modules that own the files of a member.
-    static let storage: Set<String> = ["StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair"]
+    static let storage: Set<String> = [
+        "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair",
+    ]
 
     /// Data structures and algorithms without I/O.
     static let collections: Set<String> = ["Algorithms", "DequeModule", "HeapModule"]
@@ -79,7 +81,10 @@ struct ModuleBoundaryTests {
         let dependencies = try Manifest().dependencies
         #expect(dependencies["Auth"] == ["MVCC", "Algorithms"])
         #expect(dependencies["Bcrypt"] == ["CCrypt", "Crypto"])
-        #expect(dependencies["Background"] == ["CCrashReport", "Primitives", "NIOCore", "NIOPosix", "NIOConcurrencyHelpers"])
+        #expect(
+            dependencies["Background"] == [
+                "CCrashReport", "Primitives", "NIOCore", "NIOPosix", "NIOConcurrencyHelpers",
+            ])
     }
 
     @Test("Only the storage modules import SQLite")
@@ -94,7 +99,9 @@ struct ModuleBoundaryTests {
                 }
             }
         }
-        for file in SourceTree.files(in: "tools") { #expect(try !SourceTree.imports(of: file).contains("SQLite"), "\(file)") }
+        for file in SourceTree.files(in: "tools") {
+            #expect(try !SourceTree.imports(of: file).contains("SQLite"), "\(file)")
+        }
         for file in SourceTree.files(in: "Sources") where !file.hasPrefix("Sources/Storage/SQLite/") {
             #expect(try !SourceTree.imports(of: file).contains("CSQLite"), "\(file)")
         }
@@ -106,8 +113,10 @@ struct ModuleBoundaryTests {
         #expect(!files.isEmpty)
         // Each pattern, under a word that all its matches contain.
         let banned: [String: Regex<Substring>] = [
-            "async": /\basync\b/, "await": /\bawait\b/, "Task": /\bTask\b/, "random": /\.random\(/, "shuffle": /\bshuffled?\(/,
-            "Random": /RandomNumberGenerator/, "Clock": /\bClock\b|ContinuousClock/, "Date": /\bDate\b/, "print": /\bprint\(/,
+            "async": /\basync\b/, "await": /\bawait\b/, "Task": /\bTask\b/, "random": /\.random\(/,
+            "shuffle": /\bshuffled?\(/,
+            "Random": /RandomNumberGenerator/, "Clock": /\bClock\b|ContinuousClock/, "Date": /\bDate\b/,
+            "print": /\bprint\(/,
             "Dispatch": /\bDispatch/, "Mutex": /\bMutex\b/, "hashValue": /hashValue/, "unchecked": /@unchecked/,
             "nonisolated": /nonisolated\(unsafe\)/,
         ]
@@ -132,7 +141,8 @@ struct ModuleBoundaryTests {
 
     @Test("Foundation's JSON parsers, which trap on some input, are reached only through CheckedJSON")
     func onlyCheckedJSONUsesFoundationsDecoder() throws {
-        for file in ["Sources", "tools"].flatMap({ SourceTree.files(in: $0) }) where !file.hasSuffix("/CheckedJSON.swift") {
+        for file in ["Sources", "tools"].flatMap({ SourceTree.files(in: $0) })
+        where !file.hasSuffix("/CheckedJSON.swift") {
             let code = try SourceTree.code(file, containing: ["JSONDecoder", "JSONSerialization"])
             #expect(!code.contains(/(^|\W)JSON(Decoder|Serialization)/), "\(file) must use CheckedJSON.decode")
         }

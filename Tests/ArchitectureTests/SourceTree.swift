@@ -2,7 +2,8 @@ import Foundation
 
 /// Reads the files of this repository.
 enum SourceTree {
-    static let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
+    static let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
+        .deletingLastPathComponent()
 
     /// The names of all modules; each is a directory `Sources/GROUP/MODULE`.
     static let modules = names(in: "Sources").flatMap { names(in: "Sources/" + $0) }
@@ -32,7 +33,9 @@ enum SourceTree {
         return names.filter { !$0.hasPrefix(".") }.sorted()
     }
 
-    static func text(_ path: String) throws -> String { try String(contentsOf: root.appending(path: path), encoding: .utf8) }
+    static func text(_ path: String) throws -> String {
+        try String(contentsOf: root.appending(path: path), encoding: .utf8)
+    }
 
     /// The modules that a file imports, with any attributes or access level.
     static func imports(of path: String) throws -> [String] {
@@ -43,7 +46,8 @@ enum SourceTree {
         }
     }
 
-    /// The lines of a file that contain one of the words. It narrows the input of a `Regex`, which is too slow for whole files.
+    /// The lines of a file that contain one of the words. It narrows the input of a `Regex`, which is too slow for
+    /// whole files.
     private static func lines(of path: String, containing words: [String]) throws -> [String] {
         try text(path).withCString { text in
             var starts: Set<Int> = []
@@ -58,7 +62,8 @@ enum SourceTree {
             }
             return starts.sorted().map { start in
                 String(
-                    decoding: UnsafeRawBufferPointer(start: text + start, count: Int(strcspn(text + start, "\n"))), as: UTF8.self)
+                    decoding: UnsafeRawBufferPointer(start: text + start, count: Int(strcspn(text + start, "\n"))),
+                    as: UTF8.self)
             }
         }
     }

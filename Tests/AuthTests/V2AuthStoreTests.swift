@@ -17,7 +17,8 @@ extension V2AuthStore {
 private func secured(read: [String] = [], write: [String] = []) throws -> V2AuthStore {
     var state = V2AuthStore()
     try state.mustApply(.createUser(User(name: name("root"), password: name("h"))))
-    try state.mustApply(.createRole(Role(name: name("dev"), permissions: Permissions(read: names(read), write: names(write)))))
+    try state.mustApply(
+        .createRole(Role(name: name("dev"), permissions: Permissions(read: names(read), write: names(write)))))
     try state.mustApply(.createUser(User(name: name("alice"), password: name("h"), roles: [name("dev")])))
     try state.mustApply(.enable)
     return state
@@ -39,10 +40,15 @@ struct V2AuthStoreTests {
         ]
         for testCase in cases {
             #expect(
-                state.allows(name("alice"), testCase.act, name(testCase.key), recursive: testCase.recursive) == testCase.allowed,
+                state.allows(name("alice"), testCase.act, name(testCase.key), recursive: testCase.recursive)
+                    == testCase.allowed,
                 "\(testCase)")
-            #expect(state.allows(name("root"), testCase.act, name(testCase.key), recursive: testCase.recursive), "\(testCase)")
-            #expect(!state.allows(name("nobody"), testCase.act, name(testCase.key), recursive: testCase.recursive), "\(testCase)")
+            #expect(
+                state.allows(name("root"), testCase.act, name(testCase.key), recursive: testCase.recursive),
+                "\(testCase)")
+            #expect(
+                !state.allows(name("nobody"), testCase.act, name(testCase.key), recursive: testCase.recursive),
+                "\(testCase)")
         }
     }
 
@@ -111,7 +117,9 @@ struct V2AuthStoreTests {
         #expect(state.applyError(update(revoke: ["b"])) == .roleNotGranted(name("b"), user: name("u")))
         try state.mustApply(update(grant: ["b"], revoke: ["a", "z", "b"]))
         #expect(state.user(name("u"))?.roles == [])
-        #expect(state.applyError(.createUser(User(name: name("u"), password: name("h"), roles: []))) == .userExists(name("u")))
+        #expect(
+            state.applyError(.createUser(User(name: name("u"), password: name("h"), roles: [])))
+                == .userExists(name("u")))
         try state.mustApply(.deleteUser(name("u")))
         #expect(state.applyError(.deleteUser(name("u"))) == .noUserToDelete(name("u")))
         #expect(state.applyError(update(grant: ["a"])) == .noSuchUser(name("u")))
@@ -126,7 +134,8 @@ struct V2AuthStoreTests {
             state.applyError(.updateRole(name: name("dev"), grant: both, revoke: nil))
                 == .permissionExists(name("/w"), isRead: false))
         #expect(
-            state.applyError(.updateUser(name: name("alice"), password: name("x"), grant: names(["r"]), revoke: names(["none"])))
+            state.applyError(
+                .updateUser(name: name("alice"), password: name("x"), grant: names(["r"]), revoke: names(["none"])))
                 != nil)
         #expect(state == before)
     }
@@ -163,7 +172,8 @@ struct RequesterTests {
     @Test(
         "Names that contain an at sign and Unix socket addresses survive a round trip",
         arguments: [
-            (nil, "127.0.0.1:1"), ("alice", "127.0.0.1:1"), ("a@b", "[::1]:1"), (nil, "@"), ("bob", "@"), ("x@", "@"), (nil, ""),
+            (nil, "127.0.0.1:1"), ("alice", "127.0.0.1:1"), ("a@b", "[::1]:1"), (nil, "@"), ("bob", "@"), ("x@", "@"),
+            (nil, ""),
         ]
             as [(String?, String)])
     func requesterSurvivesRoundTrip(user: String?, address: String) {

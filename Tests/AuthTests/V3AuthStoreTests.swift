@@ -27,7 +27,8 @@ private func secured(read: [String] = [], write: [String] = []) throws -> V3Auth
     try access.mustApply(
         .addUser(BuiltIn.root, password: name("h")), .grantRole(BuiltIn.root, to: BuiltIn.root),
         .addUser(name("u"), password: name("h")),
-        .addRole(name("r")), .addRole(name("s")), .grantRole(name("s"), to: name("u")), .grantRole(name("r"), to: name("u")),
+        .addRole(name("r")), .addRole(name("s")), .grantRole(name("s"), to: name("u")),
+        .grantRole(name("r"), to: name("u")),
         .enable)
     for (index, text) in read.enumerated() {
         try access.mustApply(.grantRange(RangePermission(.read, range(text)), to: name(index % 2 == 0 ? "r" : "s")))
@@ -42,7 +43,8 @@ struct V3AuthStoreTests {
     func unionOfRolePermissionsCoversRange() throws {
         let access = try secured(read: ["a-c", "c-e", "k", "m-*", "p-q", "x-b"])
         let cases: [(String, Bool)] = [
-            ("a", true), ("a-e", true), ("b-d", true), ("a-f", false), ("e", false), ("a-*", false), ("k", true), ("k\0", false),
+            ("a", true), ("a-e", true), ("b-d", true), ("a-f", false), ("e", false), ("a-*", false), ("k", true),
+            ("k\0", false),
             ("k-k\0", true),
             ("k-l", false), ("m", true), ("m-*", true), ("q-z", true), ("l-*", false), ("0", false), ("0-b", false),
             ("d\u{ff}", true), ("c-a", true),
@@ -50,8 +52,11 @@ struct V3AuthStoreTests {
         ]
         for (text, isAllowed) in cases {
             #expect(access.allows(name("u"), .read, range(text)) == isAllowed, "\(text)")
-            #expect(!access.allows(name("u"), .write, range(text)) && !access.allows(name("v"), .read, range(text)), "\(text)")
-            #expect(access.allows(BuiltIn.root, .write, range(text)) && !access.allows(nil, .read, range(text)), "\(text)")
+            #expect(
+                !access.allows(name("u"), .write, range(text)) && !access.allows(name("v"), .read, range(text)),
+                "\(text)")
+            #expect(
+                access.allows(BuiltIn.root, .write, range(text)) && !access.allows(nil, .read, range(text)), "\(text)")
         }
     }
 
@@ -65,7 +70,9 @@ struct V3AuthStoreTests {
         func random() -> KeyRange {
             let start = [UInt8(next(12))]
             return KeyRange(
-                start, [.single, .before([UInt8(next(13))]), .before([UInt8(next(13))]), next(8) == 0 ? .open : .single][next(4)])
+                start,
+                [.single, .before([UInt8(next(13))]), .before([UInt8(next(13))]), next(8) == 0 ? .open : .single][
+                    next(4)])
         }
         for _ in 0..<3000 {
             let granted = (0..<next(6)).map { _ in random() }
@@ -73,10 +80,13 @@ struct V3AuthStoreTests {
             let requested = random()
             if case .before(let end) = requested.end, !requested.start.lexicographicallyPrecedes(end) { continue }
             // One-byte keys and two-byte successors suffice to distinguish a single key from a prefix.
-            let keys = (0..<16).flatMap { [[UInt8($0)], [UInt8($0), 0], [UInt8($0), 5]] }.filter { requested.contains($0) }
+            let keys = (0..<16).flatMap { [[UInt8($0)], [UInt8($0), 0], [UInt8($0), 5]] }.filter {
+                requested.contains($0)
+            }
             let isOpenCovered = requested.end != .open || granted.contains { $0.end == .open }
             #expect(
-                merged.covers(requested) == (isOpenCovered && keys.allSatisfy { key in granted.contains { $0.contains(key) } }),
+                merged.covers(requested)
+                    == (isOpenCovered && keys.allSatisfy { key in granted.contains { $0.contains(key) } }),
                 "\(requested) in \(granted)")
         }
     }
@@ -95,7 +105,9 @@ struct V3AuthStoreTests {
             request.wantsPrevious = previous
             return .delete(request)
         }
-        #expect(allows(put("w")) && !allows(put("w", previous: true)) && allows(put("x", previous: true)) && !allows(put("r")))
+        #expect(
+            allows(put("w")) && !allows(put("w", previous: true)) && allows(put("x", previous: true))
+                && !allows(put("r")))
         #expect(
             allows(delete("w")) && !allows(delete("w", previous: true)) && allows(delete("x", previous: true))
                 && !allows(delete("w-y")))
@@ -104,7 +116,8 @@ struct V3AuthStoreTests {
         #expect(allows(.txn(Txn(compares: [compare], success: [put("w")], failure: [put("x")]))))
         #expect(!allows(.txn(Txn(compares: [Compare(range("o"), .equal, .version(0))], success: [put("w")]))))
         #expect(!allows(.txn(Txn(success: [put("w")], failure: [put("o")]))))
-        #expect(!allows(.txn(Txn(success: [.txn(Txn(failure: [put("o")]))]))), "etcd does not check nested transactions")
+        #expect(
+            !allows(.txn(Txn(success: [.txn(Txn(failure: [put("o")]))]))), "etcd does not check nested transactions")
         #expect(!allows(.txn(Txn(success: [put("w", previous: true)]))))
     }
 
@@ -154,9 +167,12 @@ struct V3AuthStoreTests {
         let rejected: [(V3AuthCommand, V3AuthError)] = [
             (.addUser(u, password: nil), .userExists), (.addUser([], password: nil), .userNameIsEmpty),
             (.deleteUser(v), .noSuchUser),
-            (.changePassword(u, of: v), .noSuchUser), (.grantRole(t, to: u), .noSuchRole), (.grantRole(r, to: v), .noSuchUser),
-            (.revokeRole(t, from: u), .roleNotGranted), (.revokeRole(r, from: v), .noSuchUser), (.addRole(r), .roleExists),
-            (.addRole([]), .roleNameIsEmpty), (.deleteRole(t), .noSuchRole), (.grantRange(.everything, to: t), .noSuchRole),
+            (.changePassword(u, of: v), .noSuchUser), (.grantRole(t, to: u), .noSuchRole),
+            (.grantRole(r, to: v), .noSuchUser),
+            (.revokeRole(t, from: u), .roleNotGranted), (.revokeRole(r, from: v), .noSuchUser),
+            (.addRole(r), .roleExists),
+            (.addRole([]), .roleNameIsEmpty), (.deleteRole(t), .noSuchRole),
+            (.grantRange(.everything, to: t), .noSuchRole),
             (.revokeRange(range("a"), from: t), .noSuchRole), (.revokeRange(range("a-b"), from: r), .rangeNotGranted),
             (.logIn(u, revision: 2, digest: [1]), .oldRevision),
         ]
@@ -172,15 +188,19 @@ struct V3AuthStoreTests {
         var access = try secured(read: ["b-c", "b", "a"])
         try access.mustApply(.grantRange(RangePermission(.readWrite, range("b-c")), to: name("r")))
         #expect(
-            access.role(name("r"))?.grants == [RangePermission(.read, range("a")), RangePermission(.readWrite, range("b-c"))])
+            access.role(name("r"))?.grants == [
+                RangePermission(.read, range("a")), RangePermission(.readWrite, range("b-c")),
+            ])
         #expect(access.allows(name("u"), .write, range("b")))
         try access.mustApply(.revokeRange(range("b-c"), from: name("r")))
         #expect(
-            !access.allows(name("u"), .write, range("b")) && access.allows(name("u"), .read, range("b")), "role s also grants it")
+            !access.allows(name("u"), .write, range("b")) && access.allows(name("u"), .read, range("b")),
+            "role s also grants it")
         try access.mustApply(.deleteRole(name("r")), .addRole(name("r")), .grantRange(.everything, to: name("r")))
         #expect(access.user(name("u"))?.roles == [name("s")] && !access.allows(name("u"), .read, range("a")))
         let stored = V3AuthStore(
-            isEnabled: access.isEnabled, revision: access.revision, users: access.users.reversed(), roles: access.roles.reversed()
+            isEnabled: access.isEnabled, revision: access.revision, users: access.users.reversed(),
+            roles: access.roles.reversed()
         )
         #expect(stored == access)
     }

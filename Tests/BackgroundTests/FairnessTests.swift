@@ -29,7 +29,8 @@ struct FairnessTests {
         }
         var served = ""
         while let first = queue.first, queue.popFirst() == first { served += first }
-        #expect(served == [0: "a1b1c1a2b2a3", 1: "a2b1c1a3b2", 2: "a1b2c1a3", 4: "a1b2"][removed.count] && queue.isEmpty)
+        #expect(
+            served == [0: "a1b1c1a2b2a3", 1: "a2b1c1a3b2", 2: "a1b2c1a3", 4: "a1b2"][removed.count] && queue.isEmpty)
     }
 
     @Test func hostsTakeTurnsAndSoDoTheirConnections() {
@@ -52,7 +53,9 @@ struct FairnessTests {
     @Test func hostThatHoldsAllPermitsDoesNotBlockAnother() {
         let loop = EmbeddedEventLoop()
         let semaphore = FairSemaphore(limit: 2, reserve: 2)
-        var permits = ["a:1", "a:2", "a:3", "b:1", "b:2"].map { semaphore.acquire(from: Array($0.utf8), on: loop) { _ in } }
+        var permits = ["a:1", "a:2", "a:3", "b:1", "b:2"].map {
+            semaphore.acquire(from: Array($0.utf8), on: loop) { _ in }
+        }
         #expect(permits.map(\.isGranted) == [true, true, false, true, false])
         permits.remove(at: 3)
         loop.run()

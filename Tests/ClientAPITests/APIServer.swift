@@ -18,7 +18,8 @@ final class APIServer: Sendable {
 
     private let state: State
 
-    /// - Parameter hasCheapHashes: Uses the lowest cost for password hashes. The real one is very slow in an unoptimized build.
+    /// - Parameter hasCheapHashes: Uses the lowest cost for password hashes. The real one is very slow in an
+    ///   unoptimized build.
     init(
         _ configuration: ClientAPIConfiguration = ClientAPIConfiguration(),
         limits: HTTPServerLimits = HTTPServerLimits(), isReady: Bool = true, hasCheapHashes: Bool = true
@@ -30,7 +31,8 @@ final class APIServer: Sendable {
             var configuration = configuration
             if hasCheapHashes { configuration.bcryptCost = 4 }
             let router = ClientRouter(
-                configuration: configuration, loop: loop, shared: SharedClientState(maxJSONCalls: configuration.v3.maxJSONCalls))
+                configuration: configuration, loop: loop,
+                shared: SharedClientState(maxJSONCalls: configuration.v3.maxJSONCalls))
             if isReady { router.startServing(replica) }
             let responders: [any HTTPResponder] = [
                 router,

@@ -15,7 +15,8 @@ import Testing
 @testable import ClientAPI
 @testable import V3API
 
-/// The state of both authentication switches and of the `--open-*-keys` flags. The users of both APIs exist in every setting.
+/// The state of both authentication switches and of the `--open-*-keys` flags. The users of both APIs exist in every
+/// setting.
 private struct Setting: Sendable {
     let isV2On: Bool
     let isV3On: Bool
@@ -25,7 +26,8 @@ private struct Setting: Sendable {
         [false, true].flatMap { v3 in [false, true].map { Setting(isV2On: v2, isV3On: v3, isOpened: $0) } }
     }
 
-    /// Both APIs have a user named root, with different passwords. A failure to hash leaves a password that never matches.
+    /// Both APIs have a user named root, with different passwords. A failure to hash leaves a password that never
+    /// matches.
     private static let hashes = ["two", "three"].map { PasswordHash(cost: 4).make(Array($0.utf8)) ?? [] }
     static let secrets = ["root": "RRRRRRRRRRRRRRRR", "bob": "BBBBBBBBBBBBBBBB"]
 
@@ -53,7 +55,8 @@ private struct Setting: Sendable {
             User(name: Array("admin".utf8), password: two, roles: [root]),
         ]
         replica.authStores = AuthStores(
-            v2: V2AuthStore(isEnabled: isV2On, users: users, roles: [Role(name: all, permissions: .everything)]), v3: ranges)
+            v2: V2AuthStore(isEnabled: isV2On, users: users, roles: [Role(name: all, permissions: .everything)]),
+            v3: ranges)
         for (user, secret) in Self.secrets { replica.tokens[SimpleToken.digest(Array(secret.utf8))] = Array(user.utf8) }
     }
 }
@@ -147,7 +150,10 @@ struct AccessMatrixTests {
 
     private static let methods: [(Audience, String)] = [
         (.everyone, "Authenticate AuthStatus Check Health/Watch"),
-        (.v3Keys, "Range RangeStream Put DeleteRange Txn Watch/Watch Lock Unlock Campaign Proclaim Leader Resign Observe"),
+        (
+            .v3Keys,
+            "Range RangeStream Put DeleteRange Txn Watch/Watch Lock Unlock Campaign Proclaim Leader Resign Observe"
+        ),
         (.v3Keys, "LeaseGrant LeaseRevoke LeaseTimeToLive LeaseLeases LeaseKeepAlive"),
         (.v3Info, "MemberList Status Alarm"),
         (.administration, "MemberAdd MemberRemove MemberUpdate MemberPromote"),
@@ -158,7 +164,9 @@ struct AccessMatrixTests {
     ]
 
     @Test func httpRoutesAdmitExactlyTheExpectedCallers() throws {
-        let verbs: [(String, HTTPVerb)] = [("GET", .get), ("HEAD", .head), ("PUT", .put), ("POST", .post), ("DELETE", .delete)]
+        let verbs: [(String, HTTPVerb)] = [
+            ("GET", .get), ("HEAD", .head), ("PUT", .put), ("POST", .post), ("DELETE", .delete),
+        ]
         for isOpened in [false, true] {
             let settings = Setting.all.filter { $0.isOpened == isOpened }
             var configuration = ClientAPIConfiguration()
@@ -176,7 +184,9 @@ struct AccessMatrixTests {
                             let field = credentials.map { "Authorization: \($0)\r\n" }
                             return try server.send(name, path, fields: field ?? "").status != 401
                         }
-                        #expect(admitted == Self.audience(of: route, verb).callers(in: setting), "\(name) \(path), \(setting)")
+                        #expect(
+                            admitted == Self.audience(of: route, verb).callers(in: setting),
+                            "\(name) \(path), \(setting)")
                     }
                 }
             }
@@ -212,11 +222,15 @@ struct AccessMatrixTests {
                 let row = Self.methods.first { _, names in
                     names.split(separator: " ").contains { path.hasSuffix($0.contains("/") ? ".\($0)" : "/\($0)") }
                 }
-                results.append(("\(path), \(setting)", admitted(to: method, request(for: path)), row?.0.callers(in: setting)))
+                results.append(
+                    ("\(path), \(setting)", admitted(to: method, request(for: path)), row?.0.callers(in: setting)))
             }
             let alarm = try #require(services.methods["/etcdserverpb.Maintenance/Alarm"])
             results.append(
-                ("raising an alarm, \(setting)", admitted(to: alarm, raise.encoded), Audience.administration.callers(in: setting))
+                (
+                    "raising an alarm, \(setting)", admitted(to: alarm, raise.encoded),
+                    Audience.administration.callers(in: setting)
+                )
             )
         }
         return results
@@ -232,7 +246,8 @@ struct AccessMatrixTests {
 
     /// The error and the stream messages of a call, as text. Admission is synchronous: no caller sends a password.
     private static func call(_ method: V3Method, _ message: ByteBuffer, as caller: TestCaller) -> String {
-        let client = Caller(address: [], commonName: Array(caller.commonName.utf8), token: Array((caller.token ?? "").utf8))
+        let client = Caller(
+            address: [], commonName: Array(caller.commonName.utf8), token: Array((caller.token ?? "").utf8))
         defer { client.cancel() }
         let responseStream = RecordingResponseStream()
         // Logging in verifies a password on another thread; `CrossAPIAccessTests` covers it.

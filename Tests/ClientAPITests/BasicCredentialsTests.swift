@@ -4,7 +4,9 @@ import Testing
 
 @Suite("Basic credentials")
 struct BasicCredentialsTests {
-    @Test("Padded base64 is accepted", arguments: [("YTpi", "b"), ("YTpiYw==", "bc"), ("YTpiY2Q=", "bcd"), ("YTpiYx==", "bc")])
+    @Test(
+        "Padded base64 is accepted",
+        arguments: [("YTpi", "b"), ("YTpiYw==", "bc"), ("YTpiY2Q=", "bcd"), ("YTpiYx==", "bc")])
     func paddedBase64IsAccepted(text: String, password: String) {
         let credentials = BasicCredentials(Array("Basic \(text)".utf8))
         #expect(credentials?.user == Array("a".utf8) && credentials?.password == Array(password.utf8))

@@ -38,7 +38,7 @@ struct BulkWorkTests {
         try server.onLoop {
             $0.held = []
             $0.heldBulkWork = []
-         }
+        }
         let writer = try server.client()
         writer.send(APIServer.request("PUT", "/v2/keys/a", form: "value=secret"))
         try #require(try server.eventually { $0.held?.count == 1 })
@@ -77,7 +77,9 @@ struct BulkWorkTests {
         let wasOnLoop = NIOLockedValueBox<Bool?>(nil)
         try server.onLoop { replica in
             replica.propose(.grant(lease: 7, seconds: 600), client: []) { _ in }
-            replica.store.onLeaseList = { wasOnLoop.withLockedValue { $0 = MultiThreadedEventLoopGroup.currentEventLoop != nil } }
+            replica.store.onLeaseList = {
+                wasOnLoop.withLockedValue { $0 = MultiThreadedEventLoopGroup.currentEventLoop != nil }
+            }
         }
         #expect(try server.send("POST", "/v3/lease/leases", form: "{}").contains(#"[{"ID":"7"}]"#))
         #expect(wasOnLoop.withLockedValue { $0 } == false)

@@ -5,7 +5,8 @@ import Testing
 @testable import APICommon
 @testable import V2API
 
-/// Strings are scanned eight bytes at a time. The result must equal that of a byte-by-byte scan, wherever a special byte occurs.
+/// Strings are scanned eight bytes at a time. The result must equal that of a byte-by-byte scan, wherever a special
+/// byte occurs.
 @Suite("Word-at-a-time scanning of long strings")
 struct ByteScanTests {
     /// Generates mostly plain strings with occasional special bytes or characters.
@@ -15,7 +16,8 @@ struct ByteScanTests {
             var text: [UInt8] = []
             for _ in 0..<Int.random(in: 0...4, using: &generator) {
                 text += Array(
-                    repeating: UInt8.random(in: 0x61...0x7a, using: &generator), count: Int.random(in: 0...20, using: &generator))
+                    repeating: UInt8.random(in: 0x61...0x7a, using: &generator),
+                    count: Int.random(in: 0...20, using: &generator))
                 if let fragment = fragments.randomElement(using: &generator) { text += Array(fragment.utf8) }
             }
             return text
@@ -25,7 +27,8 @@ struct ByteScanTests {
     @Test("JSON escaping matches a per-character reference")
     func jsonEscapingMatchesReference() {
         let escapes = [
-            "\"": "\\\"", "\\": "\\\\", "\n": "\\n", "<": "\\u003c", ">": "\\u003e", "&": "\\u0026", "\u{1f}": "\\u001f",
+            "\"": "\\\"", "\\": "\\\\", "\n": "\\n", "<": "\\u003c", ">": "\\u003e", "&": "\\u0026",
+            "\u{1f}": "\\u001f",
             "\u{2028}": "\\u2028",
         ]
         // Neighbours of the escaped characters, to catch a wrong bit mask.
@@ -33,7 +36,9 @@ struct ByteScanTests {
         for text in Self.texts(Array(escapes.keys).sorted() + plain, seed: 1) {
             var buffer = ByteBuffer()
             buffer.writeJSONString(text)
-            let expected = String(decoding: text, as: UTF8.self).unicodeScalars.map { escapes[String($0)] ?? String($0) }.joined()
+            let expected = String(decoding: text, as: UTF8.self).unicodeScalars.map {
+                escapes[String($0)] ?? String($0)
+            }.joined()
             #expect(String(buffer: buffer) == "\"\(expected)\"")
         }
     }

@@ -41,7 +41,8 @@ struct ClientRouterTests {
         configuration.corsOrigins = ["http://a.example:80"]
         let server = try APIServer(configuration)
         for origin in ["a", "b"] {
-            let response = try server.send("POST", path, form: "value=1", fields: "Origin: http://\(origin).example\r\n")
+            let response = try server.send(
+                "POST", path, form: "value=1", fields: "Origin: http://\(origin).example\r\n")
             #expect(response.contains("not allowed by --cors") == (origin == "b"), "\(response)")
         }
     }
@@ -162,7 +163,9 @@ struct ClientRouterTests {
             try server.onLoop { $0.unavailable = reason }
             let response = try server.send("DELETE", "/v2/keys/a")
             #expect(response.status == 500)
-            #expect(response.body.hasPrefix("{\"errorCode\":300,\"message\":\"Raft Internal Error\",\"cause\":\"etcdserver: "))
+            #expect(
+                response.body.hasPrefix(
+                    "{\"errorCode\":300,\"message\":\"Raft Internal Error\",\"cause\":\"etcdserver: "))
             texts.insert(response.body)
         }
         #expect(texts.count == reasons.count)
@@ -177,7 +180,9 @@ struct ClientRouterTests {
         _ = try server.send("GET", "/health")
         try server.onLoop { replica in
             replica.counters.logCommits.record(nanoseconds: 1_500_000)
-            for _ in 1...3 { replica.counters.applies[ApplyKind.v2Put.rawValue].record(nanoseconds: 250_000, succeeded: true) }
+            for _ in 1...3 {
+                replica.counters.applies[ApplyKind.v2Put.rawValue].record(nanoseconds: 250_000, succeeded: true)
+            }
             replica.counters.lateHeartbeats = 7
             var peer = PeerRecord(id: 0xb0b)
             peer.isConnected = true
@@ -203,7 +208,8 @@ struct ClientRouterTests {
             "etcd_server_read_indexes_failed_total 0",
             "etcd_network_active_peers{Local=\"ce2a822cea30bfca\",Remote=\"b0b\"} 1",
             "etcd_network_disconnected_peers_total{Local=\"ce2a822cea30bfca\",Remote=\"b0b\"} 2",
-            "etcd_network_peer_sent_bytes_total{To=\"b0b\"} 1234", "etcd_network_peer_received_bytes_total{From=\"b0b\"} 0",
+            "etcd_network_peer_sent_bytes_total{To=\"b0b\"} 1234",
+            "etcd_network_peer_received_bytes_total{From=\"b0b\"} 0",
             "etcd_network_peer_round_trip_time_seconds_bucket{To=\"b0b\",le=\"0.0016\"} 0",
             "etcd_network_peer_round_trip_time_seconds_bucket{To=\"b0b\",le=\"0.0032\"} 1",
             "etcd_network_peer_round_trip_time_seconds_bucket{To=\"b0b\",le=\"3.2768\"} 1",
@@ -225,8 +231,8 @@ struct ClientRouterTests {
         }
     }
 
-    /// Finds what Prometheus would reject: a sample without a type or outside its group, a decreasing bucket, or a non-numeric
-    /// value. Also finds a type without a help sentence.
+    /// Finds what Prometheus would reject: a sample without a type or outside its group, a decreasing bucket, or a
+    /// non-numeric value. Also finds a type without a help sentence.
     private static func formatErrors(aboutMetrics page: String) -> [String] {
         var formatErrors: [String] = []
         var name = Substring()
@@ -252,7 +258,9 @@ struct ClientRouterTests {
                 continue
             }
             let suffixes = kind == "histogram" ? ["_bucket", "_sum", "_count"] : [""]
-            if !suffixes.contains(where: { sample.1 == name + $0 }) { formatErrors.append("not part of \(name): \(line)") }
+            if !suffixes.contains(where: { sample.1 == name + $0 }) {
+                formatErrors.append("not part of \(name): \(line)")
+            }
             guard sample.1.hasSuffix("_bucket") else { continue }
             let labels = line.prefix { $0 != " " }.split(separator: "le=").first ?? ""
             if value < buckets[labels] ?? 0 { formatErrors.append("bucket count decreases: \(line)") }
@@ -303,7 +311,8 @@ struct ClientRouterTests {
             #expect(try client.receiveResponse().status == 201)
         }
         for target in [
-            "/v2/keys/dir", "/v2/keys/dir?recursive=true", "/v2/keys/?recursive=true&sorted=true", "/v2/keys/dir/b?quorum=true",
+            "/v2/keys/dir", "/v2/keys/dir?recursive=true", "/v2/keys/?recursive=true&sorted=true",
+            "/v2/keys/dir/b?quorum=true",
         ] {
             try server.onLoop { $0.maxListingNodes = 0 }
             client.send(APIServer.request("GET", target))
@@ -346,7 +355,9 @@ struct ClientRouterTests {
         let path = NSTemporaryDirectory() + "/backup-\(UUID().uuidString)"
         try Data().write(to: URL(fileURLWithPath: path))
         try server.onLoop { replica in
-            let copy = BackupCopy(source: source([UInt8](repeating: 0, count: 30_000_000)), stateHash: "abc") { unlink(path) }
+            let copy = BackupCopy(source: source([UInt8](repeating: 0, count: 30_000_000)), stateHash: "abc") {
+                unlink(path)
+            }
             replica.backupResult = .success(copy)
         }
         do {
@@ -382,7 +393,9 @@ struct ClientRouterTests {
     }
 
     /// The seed appears in the test's name, so that a failure can be reproduced.
-    @Test("Mangled targets, content types and forms all get a response", arguments: [1, 2, UInt64.random(in: 3...UInt64.max)])
+    @Test(
+        "Mangled targets, content types and forms all get a response",
+        arguments: [1, 2, UInt64.random(in: 3...UInt64.max)])
     func mangledRequestsGetResponses(seed: UInt64) throws {
         var state = seed
         func random(_ bound: Int) -> Int {
@@ -390,7 +403,8 @@ struct ClientRouterTests {
             return Int((state >> 33) % UInt64(bound))
         }
         let words = [
-            "/v2/keys", "/a", "/_h", "//", "/../", "/.", "%", "%2F", "%ff", "%zz", "?", "&", "=", ";", "+", "\"", "\\", "~",
+            "/v2/keys", "/a", "/_h", "//", "/../", "/.", "%", "%2F", "%ff", "%zz", "?", "&", "=", ";", "+", "\"", "\\",
+            "~",
             "recursive=true", "prevIndex=", "18446744073709551616", "ttl=99999999999999999999", "value=", "prevValue=x",
             "refresh=1", "dir=1", "/v2/members/", "/v2/auth/users/", "{\"peerURLs\":[\"", "\\u", "]}", "\u{e9}", "[[[[",
         ]
@@ -414,7 +428,8 @@ struct ClientRouterTests {
         }
     }
 
-    @Test("Keys that are too long or too deep are rejected for every method", arguments: ["GET", "PUT", "POST", "DELETE"])
+    @Test(
+        "Keys that are too long or too deep are rejected for every method", arguments: ["GET", "PUT", "POST", "DELETE"])
     func oversizedKeysAreRejected(verb: String) throws {
         let server = try APIServer()
         let form = verb == "PUT" || verb == "POST" ? "value=1" : nil
@@ -431,7 +446,8 @@ struct ClientRouterTests {
         }
         let longest = "/v2/keys" + String(repeating: "/a", count: 256)
         #expect(try server.send(verb, longest, form: form).status == (verb == "PUT" ? 201 : verb == "POST" ? 400 : 404))
-        #expect(try server.send("GET", "/v2/keys" + String(repeating: "/a", count: 20_000) + "?wait=true").status == 400)
+        #expect(
+            try server.send("GET", "/v2/keys" + String(repeating: "/a", count: 20_000) + "?wait=true").status == 400)
     }
 
     @Test("As in etcd, /metrics accepts any method and the other status endpoints accept only GET")

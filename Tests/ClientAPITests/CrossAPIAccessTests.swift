@@ -40,7 +40,8 @@ struct CrossAPIAccessTests {
     }
 
     private func enableV2() throws {
-        try #require(try server.send("PUT", "/v2/auth/users/root", form: #"{"user":"root","password":"two"}"#).status == 201)
+        try #require(
+            try server.send("PUT", "/v2/auth/users/root", form: #"{"user":"root","password":"two"}"#).status == 201)
         try #require(try server.send("PUT", "/v2/auth/enable").status == 200)
     }
 
@@ -62,7 +63,9 @@ struct CrossAPIAccessTests {
 
     @Test func v2RootLogsInAndEnablesV3Authentication() throws {
         try enableV2()
-        #expect(try post("auth/authenticate", #"{"name":"root","password":"bad"}"#).contains("authentication is not enabled"))
+        #expect(
+            try post("auth/authenticate", #"{"name":"root","password":"bad"}"#).contains(
+                "authentication is not enabled"))
         let token = try logIn("root", "two")
         #expect(try post("kv/range", #"{"key":"YQ=="}"#, as: token).status == 403)
         try enableV3(as: token)
@@ -104,7 +107,8 @@ struct CrossAPIAccessTests {
 
         let creates = (1...3).map { #"{"create_request":{"key":"YQ==","watch_id":"\#($0)"}}"# }
         let watch = try server.client()
-        watch.send(APIServer.request("POST", "/v3/watch", form: creates.joined(), fields: "Authorization: \(newToken())\r\n"))
+        watch.send(
+            APIServer.request("POST", "/v3/watch", form: creates.joined(), fields: "Authorization: \(newToken())\r\n"))
         let responses = try watch.receive(through: #""watch_id":"3""#)
         #expect(responses.matches(of: /"watch_id":"(\d)"/).map { String($0.output.1) } == ["1", "2", "3"])
         #expect(!responses.contains("canceled"))
@@ -145,7 +149,9 @@ struct CrossAPIAccessTests {
             try postExpectingOK("auth/user/changepw", #"{"name":"u","password":"pw"}"#, as: root)
         }
         #expect(try watch.receive(through: "denied").contains(#""canceled":true"#))
-        for (token, status, error) in [(old, 401, "invalid auth token"), (foreign, 400, "revision of auth store is old")] {
+        for (token, status, error) in [
+            (old, 401, "invalid auth token"), (foreign, 400, "revision of auth store is old"),
+        ] {
             for path in ["kv/range", "lock/unlock", "election/resign", "maintenance/status", "auth/disable"] {
                 #expect(try post(path, as: token).contains(error), "\(path)")
             }

@@ -172,7 +172,8 @@ final class FakeReplica: ReplicaBackend {
         completion: @escaping (ReadResult) -> Void
     ) -> RequestToken {
         if quorum, held != nil {
-            held?.append { [self] in _ = read(path, recursive: recursive, quorum: true, encoder: encoder, completion: completion)
+            held?.append { [self] in
+                _ = read(path, recursive: recursive, quorum: true, encoder: encoder, completion: completion)
             }
             return .read(0)
         }
@@ -183,7 +184,8 @@ final class FakeReplica: ReplicaBackend {
         switch tree.get(path, recursive: recursive) {
         case .success(.directory(let node, let lines)) where lines.count > maxListingNodes:
             let encoder = encoder as? any ListingEncoding<ByteBuffer>
-            let outcome = encoder.map { ReadResult.Outcome.listed(file(node, at: path, lines, $0)) } ?? .rejected(.notAFile(path))
+            let outcome =
+                encoder.map { ReadResult.Outcome.listed(file(node, at: path, lines, $0)) } ?? .rejected(.notAFile(path))
             completion(ReadResult(outcome, index: tree.index))
         case .success(let reading): completion(ReadResult(.found(reading), index: tree.index))
         case .failure(let error): completion(ReadResult(.rejected(error), index: tree.index))
@@ -204,7 +206,8 @@ final class FakeReplica: ReplicaBackend {
         unlink(name)
         let count = body.withUnsafeReadableBytes { write(descriptor, $0.baseAddress, $0.count) }
         precondition(count == body.readableBytes, "cannot write the listing file")
-        return ListingFile(descriptor: descriptor, size: UInt64(count)) { [released] in released.count.add(1, ordering: .relaxed)
+        return ListingFile(descriptor: descriptor, size: UInt64(count)) { [released] in
+            released.count.add(1, ordering: .relaxed)
         }
     }
 
@@ -258,7 +261,8 @@ final class FakeReplica: ReplicaBackend {
         if heldMemberChanges != nil { return heldMemberChanges?.append(completion) ?? () }
         if case .add(_, true) = change { startingMembers += 1 }
         switch change {
-        case .add(let urls, _) where members.contains(where: { !Set($0.peerURLs).isDisjoint(with: urls) }): completion(.urlExists)
+        case .add(let urls, _) where members.contains(where: { !Set($0.peerURLs).isDisjoint(with: urls) }):
+            completion(.urlExists)
         case .add: completion(.rejected("etcdserver: this version does not support member changes"))
         case .remove(let id), .update(let id, _):
             guard let member = members.first(where: { $0.id == id }) else { return completion(.unknown) }
@@ -296,7 +300,10 @@ final class FakeReplica: ReplicaBackend {
     func changeV3Auth(_ command: V3AuthCommand, client: [UInt8], completion: @escaping (V3AuthChangeResult) -> Void) {
         if heldV3AuthChanges != nil { return heldV3AuthChanges?.append(completion) ?? () }
         clients.append(client)
-        if case .logIn = command {} else { guard v3AuthStore.isRoot(Requester(client).user) else { return completion(.denied) } }
+        if case .logIn = command {
+        } else {
+            guard v3AuthStore.isRoot(Requester(client).user) else { return completion(.denied) }
+        }
         switch authStores.v3.apply(command) {
         case .success(let outcome):
             if case .loggedIn(let user, let digest) = outcome { tokens[digest] = user.name }

@@ -6,8 +6,8 @@ import ReplicaCore
 import ReplicaRuntime
 import TestDoubles
 
-/// The MVCC store of `FakeReplica`: the real store over a memory table, applied synchronously. Watches are fed from history
-/// whenever their sinks accept events, as the real replica does for unsynced watchers.
+/// The MVCC store of `FakeReplica`: the real store over a memory table, applied synchronously. Watches are fed from
+/// history whenever their sinks accept events, as the real replica does for unsynced watchers.
 final class FakeStore {
     fileprivate final class Stream {
         let sink: any MVCCWatchSink
@@ -70,7 +70,9 @@ final class FakeStore {
     /// Expires leases, as the leader does.
     func expireLeases() {
         let now = Self.seconds
-        for lease in dueTimes.filter({ $0.value <= now }).keys.sorted() { _ = apply(.revoke(leases: [lease], isExpiry: true)) }
+        for lease in dueTimes.filter({ $0.value <= now }).keys.sorted() {
+            _ = apply(.revoke(leases: [lease], isExpiry: true))
+        }
     }
 
     private func feedAll() { for stream in streams.keys.sorted() { feed(stream) } }
@@ -82,9 +84,13 @@ final class FakeStore {
             let (watch, first) = stream.watches[index]
             let last = min(store.current, first + Self.maxRevisionsPerBatch - 1)
             stream.watches[index].next = last + 1
-            let events = store.table.changes(from: first, upTo: last, in: watch.range, wantsPrevious: watch.wantsPrevious)
-                .filter { $0.isDeletion ? !watch.withoutDeletions : !watch.withoutPuts }
-            if !events.isEmpty { stream.sink.events(events.map(SharedMVCCEvent.init), watch: watch.id, revision: store.current) }
+            let events = store.table.changes(
+                from: first, upTo: last, in: watch.range, wantsPrevious: watch.wantsPrevious
+            )
+            .filter { $0.isDeletion ? !watch.withoutDeletions : !watch.withoutPuts }
+            if !events.isEmpty {
+                stream.sink.events(events.map(SharedMVCCEvent.init), watch: watch.id, revision: store.current)
+            }
         }
         guard let stream = streams[number] else { return }
         while stream.pendingProgressRequests > 0 {
@@ -99,7 +105,8 @@ extension FakeReplica: KVBackend {
     var revisions: (current: Int64, compacted: Int64) { (store.store.current, store.store.compacted) }
 
     @discardableResult
-    func propose(_ command: MVCCCommand, client: [UInt8], completion: @escaping (MVCCResult<MVCCOutcome>) -> Void) -> RequestToken
+    func propose(_ command: MVCCCommand, client: [UInt8], completion: @escaping (MVCCResult<MVCCOutcome>) -> Void)
+        -> RequestToken
     {
         clients.append(client)
         completion(store.apply(command))
@@ -139,8 +146,9 @@ extension FakeReplica: KVBackend {
         timeToLive(lease: lease, keys: nil, completion: completion)
     }
 
-    func timeToLive(lease: Int64, keys: LeaseKeyQuery.Selection?, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void)
-    {
+    func timeToLive(
+        lease: Int64, keys: LeaseKeyQuery.Selection?, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void
+    ) {
         if store.heldLookups != nil { return store.heldLookups?.append(completion) ?? () }
         guard let seconds = store.store.table.grantedTTL(ofLease: lease), let due = store.dueTimes[lease] else {
             return completion(.success(nil))
@@ -196,7 +204,8 @@ extension FakeReplica: KVBackend {
 
 extension FakeReplica: MaintenanceBackend {
     private var states: [KeyValue] {
-        store.store.table.changes(from: 1, upTo: store.store.current, in: KeyRange([0], .open), wantsPrevious: false).map(\.state)
+        store.store.table.changes(from: 1, upTo: store.store.current, in: KeyRange([0], .open), wantsPrevious: false)
+            .map(\.state)
     }
 
     var storeBytes: (total: UInt64, inUse: UInt64) {
@@ -219,12 +228,15 @@ extension FakeReplica: MaintenanceBackend {
 
     func addLearner(peerURLs: [String], completion: @escaping (MemberChangeResult) -> Void) {
         if members.contains(where: { !$0.peerURLs.filter(peerURLs.contains).isEmpty }) { return completion(.urlExists) }
-        let member = MemberRecord(id: UInt64(members.count) * 7919, name: "", peerURLs: peerURLs, clientURLs: [], isLearner: true)
+        let member = MemberRecord(
+            id: UInt64(members.count) * 7919, name: "", peerURLs: peerURLs, clientURLs: [], isLearner: true)
         members.append(member)
         completion(.done(member))
     }
 
-    func upgradeStatus(completion: @escaping (UpgradeStatus) -> Void) { completion(UpgradeStatus(format: 1, members: [])) }
+    func upgradeStatus(completion: @escaping (UpgradeStatus) -> Void) {
+        completion(UpgradeStatus(format: 1, members: []))
+    }
     func finalizeUpgrade(to format: Int, completion: @escaping (MemberChangeResult) -> Void) { completion(.done(nil)) }
 
     func promote(member: UInt64, completion: @escaping (PromotionResult) -> Void) {
@@ -246,6 +258,8 @@ extension FakeReplica: MaintenanceBackend {
             for byte in state.key + state.value { hash = (hash ^ UInt32(byte)) &* 16_777_619 }
         }
         completion(
-            .done(MVCCHash(hash: hash, compacted: compacted, revision: revision == 0 ? current : revision), revision: current))
+            .done(
+                MVCCHash(hash: hash, compacted: compacted, revision: revision == 0 ? current : revision),
+                revision: current))
     }
 }

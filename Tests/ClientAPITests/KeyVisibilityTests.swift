@@ -7,7 +7,8 @@ import Testing
 
 @testable import ClientAPI
 
-/// The duration of a query depends on the keys that it scans, so these tests run the scans without the filter that follows them.
+/// The duration of a query depends on the keys that it scans, so these tests run the scans without the filter that
+/// follows them.
 @Suite("The keys that a query of the history or the usage scans")
 struct KeyVisibilityTests {
     private static let readable = ["/app/a/deep/k", "/app/k", "/exact", "/pre", "/prefix/k"]
@@ -18,7 +19,8 @@ struct KeyVisibilityTests {
     private func visibility(_ keys: KeySelection, to user: String = "alice") -> KeyVisibility {
         let alice = Self.bytes("alice")
         let role = Self.bytes("role")
-        let ranges = ["/app/", "/pre"].map { KeySelection(.v3, prefix: Self.bytes($0)).range } + [KeyRange(Self.bytes("/exact"))]
+        let ranges =
+            ["/app/", "/pre"].map { KeySelection(.v3, prefix: Self.bytes($0)).range } + [KeyRange(Self.bytes("/exact"))]
         let v3 = V3AuthStore(
             isEnabled: true, revision: 9, users: [V3User(name: alice, password: [], roles: [role])],
             roles: [V3Role(name: role, grants: ranges.map { RangePermission(.read, $0) })])
@@ -40,8 +42,9 @@ struct KeyVisibilityTests {
             let end = try files.status().current.index
             for (user, expected) in [("alice", Self.readable), ("nobody", [])] {
                 let keys = visibility(selection, to: user).keysToScan
-                let changes = try files.changes(of: keys, where: nil, from: ChangeCursor(after: 0), upTo: end, limit: PageLimit())
-                { false }
+                let changes = try files.changes(
+                    of: keys, where: nil, from: ChangeCursor(after: 0), upTo: end, limit: PageLimit()
+                ) { false }
                 #expect(names(changes.changes.map(\.key)) == expected)
                 let page = try files.differences(of: keys, where: nil, after: 0, upTo: end, limit: PageLimit())
                 #expect(names(page.differences.map(\.key)) == expected)
@@ -62,7 +65,9 @@ struct KeyVisibilityTests {
     func cursorOutsideThePermissionsStartsNoScanThere(space: KeySpace) throws {
         try SampleFiles.inspect(Self.readable + Self.others) { files in
             var sized: [[UInt8]] = []
-            try files.visitKeySizes(of: visibility(KeySelection(space, prefix: [])).keysToScan, after: Self.bytes("/other/3")) {
+            try files.visitKeySizes(
+                of: visibility(KeySelection(space, prefix: [])).keysToScan, after: Self.bytes("/other/3")
+            ) {
                 key, _ in
                 sized.append(key)
                 return true

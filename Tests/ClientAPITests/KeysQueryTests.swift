@@ -38,7 +38,9 @@ struct KeysQueryTests {
         let swap = try command(.put, "prevValue=x&prevIndex=7&value=y")
         #expect(swap.previousValue == Array("x".utf8))
         #expect(swap.previousIndex == 7)
-        for ignored in [try command(.put, "prevExist=false&prevValue=x&prevIndex=7"), try command(.post, "prevValue=x")] {
+        for ignored in [
+            try command(.put, "prevExist=false&prevValue=x&prevIndex=7"), try command(.post, "prevValue=x"),
+        ] {
             #expect(ignored.previousValue == nil)
             #expect(ignored.previousIndex == 0)
         }
@@ -49,7 +51,9 @@ struct KeysQueryTests {
 
     @Test("dir creates a directory only in operations that can create a node")
     func dirAppliesOnlyToCreatingOperations() throws {
-        for (verb, text) in [(HTTPVerb.put, "dir=1&value=x"), (.put, "dir=1&prevExist=false"), (.post, "dir=1&value=x")] {
+        for (verb, text) in [
+            (HTTPVerb.put, "dir=1&value=x"), (.put, "dir=1&prevExist=false"), (.post, "dir=1&value=x"),
+        ] {
             let created = try command(verb, text)
             #expect(created.isDirectory)
             #expect(created.value.isEmpty)

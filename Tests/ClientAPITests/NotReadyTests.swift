@@ -31,7 +31,9 @@ struct NotReadyTests {
         }
         #expect(try server.send("GET", "/health").body.contains("RAFT NO LEADER"))
         #expect(try server.send("GET", "/readyz").status == 503)
-        #expect(try server.send("GET", "/livez").status == 200 && server.send("GET", "/health?serializable=true").status == 200)
+        #expect(
+            try server.send("GET", "/livez").status == 200
+                && server.send("GET", "/health?serializable=true").status == 200)
         #expect(try server.send("GET", "/debug/vars").status == 200)
         #expect(try server.send("GET", "/metrics").contains("etcd_server_has_leader 0\n"))
     }

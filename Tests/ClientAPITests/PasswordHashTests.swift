@@ -37,7 +37,9 @@ struct PasswordHashTests {
 
     @Test func hashOfEtcdIgnoresBytesAfter72() {
         let hash = Array("$2a$04$k4NQ4xpaQoXn5DXzYQ/WaOqvfqURkb9Z0wq6TOajWkcH2E36CtkYa".utf8)
-        let matching = [71, 72, 73, 1000].filter { format.matches(Array(repeating: UInt8(ascii: "x"), count: $0), hash) }
+        let matching = [71, 72, 73, 1000].filter {
+            format.matches(Array(repeating: UInt8(ascii: "x"), count: $0), hash)
+        }
         #expect(matching == [72, 73, 1000])
     }
 
@@ -52,7 +54,8 @@ struct PasswordHashTests {
 
     @Test func passwordThatBcryptWouldTruncateIsRejected() {
         let longest = [UInt8](repeating: 1, count: 72)
-        #expect(PasswordHash.rejection(of: longest) == nil && format.make(longest)?.starts(with: "$2a$04$".utf8) == true)
+        #expect(
+            PasswordHash.rejection(of: longest) == nil && format.make(longest)?.starts(with: "$2a$04$".utf8) == true)
         for password in [longest + [1], [1, 0, 2]] {
             #expect(PasswordHash.rejection(of: password) != nil && format.make(password) == nil)
         }

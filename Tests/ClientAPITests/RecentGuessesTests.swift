@@ -12,7 +12,8 @@ struct RecentGuessesTests {
     }
 
     private func mustWait(_ address: String, user: UInt8 = 1, seconds: Int64 = 0) -> Bool {
-        guesses.hasOther(than: "right", of: [user], from: Array(address.utf8), at: .uptimeNanoseconds(0) + .seconds(seconds))
+        guesses.hasOther(
+            than: "right", of: [user], from: Array(address.utf8), at: .uptimeNanoseconds(0) + .seconds(seconds))
     }
 
     @Test mutating func guessDelaysOnlyItsHostAndUserForOneSecond() {

@@ -37,7 +37,8 @@ struct SlowRequestTests {
         let key = Array("a\n".utf8)
         let secret = Array("secret".utf8)
         let txn = Txn(
-            compares: [Compare(KeyRange(key), .notEqual, .value(secret))], success: [.put(PutRequest(key: key, value: secret))],
+            compares: [Compare(KeyRange(key), .notEqual, .value(secret))],
+            success: [.put(PutRequest(key: key, value: secret))],
             failure: [.range(RangeRequest(KeyRange(key, .open)))])
         #expect(
             RequestText(.txn(txn)).text
@@ -77,7 +78,9 @@ struct SlowRequestTests {
         #expect(log.total == 1000 && lines >= 100 && lines <= 101 + (WallClock.monotonic - start) / 100_000_000)
     }
 
-    @Test("A very large response is logged even if it was fast, unless the time limit was raised", arguments: [false, true])
+    @Test(
+        "A very large response is logged even if it was fast, unless the time limit was raised",
+        arguments: [false, true])
     func largeResponseIsLogged(isRaised: Bool) {
         var thresholds = SlowRequestThresholds()
         if isRaised { thresholds.unaryNanoseconds *= 2 }

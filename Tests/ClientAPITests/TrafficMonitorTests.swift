@@ -34,7 +34,9 @@ struct TrafficMonitorTests {
         let put = Operation.put(PutRequest(key: Array("/a/1".utf8), value: [1, 2]))
         monitor.count(.txn(Txn(compares: compares, success: [put])), by: caller)
         #expect(
-            sample.prefixes.rows.map { [$0.counts.reads, $0.counts.writes, $0.counts.writtenBytes] } == [[0, 1, 2], [1, 0, 0]])
+            sample.prefixes.rows.map { [$0.counts.reads, $0.counts.writes, $0.counts.writtenBytes] } == [
+                [0, 1, 2], [1, 0, 0],
+            ])
         #expect(sample.clients.rows.map(\.counts.requests) == [1])
     }
 }

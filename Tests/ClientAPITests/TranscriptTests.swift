@@ -4,10 +4,10 @@ import Testing
 
 /// Replays `Transcripts/*.http`: v2 API requests and the exact bytes of their responses.
 ///
-/// Each file starts with an empty store. A step starts with `###`, followed by the request (the host, lengths and a form's
-/// content type are added), `<<<`, and the response without its `Date` and CORS headers. A body that does not end in a newline
-/// ends in a backslash. Lines starting with `!` before the request set up the server. `REWRITE=1` regenerates the responses;
-/// review the diff before committing it.
+/// Each file starts with an empty store. A step starts with `###`, followed by the request (the host, lengths and a
+/// form's content type are added), `<<<`, and the response without its `Date` and CORS headers. A body that does not
+/// end in a newline ends in a backslash. Lines starting with `!` before the request set up the server. `REWRITE=1`
+/// regenerates the responses; review the diff before committing it.
 @Suite("Transcripts")
 struct TranscriptTests {
     private static let directory = URL(fileURLWithPath: #filePath).deletingLastPathComponent()

@@ -4,7 +4,8 @@ import Testing
 @Suite("Text that is expensive to compare")
 struct UntrustedTextTests {
     /// Normalizing this takes minutes, so the client would give up.
-    private static let marks = String(repeating: "\u{301}", count: 200_000) + String(repeating: "\u{316}", count: 200_000)
+    private static let marks =
+        String(repeating: "\u{301}", count: 200_000) + String(repeating: "\u{316}", count: 200_000)
 
     private func status(ofAdding json: String) throws -> Int? {
         let server = try APIServer()

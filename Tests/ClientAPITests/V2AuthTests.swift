@@ -67,7 +67,8 @@ struct V2AuthTests {
         var counts = (allowed: 0, rejected: 0)
         for actor in Actor.allCases {
             for key in [
-                "/own/key", "/own/key/", "/own", "/own/", "/own/_h/k", "/ownership", "/other/key", "/pub/a", "/pub", "/", "",
+                "/own/key", "/own/key/", "/own", "/own/", "/own/_h/k", "/ownership", "/other/key", "/pub/a", "/pub",
+                "/", "",
             ] {
                 for recursive in [false, true] {
                     for (verb, extraQuery) in [
@@ -110,10 +111,12 @@ struct V2AuthTests {
     func watchRequiresReadPermission(key: String, recursive: Bool) throws {
         for actor in Actor.allCases {
             let client = try server.client()
-            client.send("GET /v2/keys\(key)?wait=true&recursive=\(recursive) HTTP/1.1\r\nHost: x\r\n\(actor.fields)\r\n")
+            client.send(
+                "GET /v2/keys\(key)?wait=true&recursive=\(recursive) HTTP/1.1\r\nHost: x\r\n\(actor.fields)\r\n")
             let head = try client.receive(through: "\r\n\r\n")
             #expect(
-                head.hasPrefix(actor.mayAccess(key, recursive: recursive) ? "HTTP/1.1 200" : "HTTP/1.1 401"), "\(actor) \(key)")
+                head.hasPrefix(actor.mayAccess(key, recursive: recursive) ? "HTTP/1.1 200" : "HTTP/1.1 401"),
+                "\(actor) \(key)")
         }
     }
 
@@ -127,7 +130,8 @@ struct V2AuthTests {
         ("GET", "/v2/members", false), ("GET", "/v2/members/leader", false), ("POST", "/v2/members", true),
         ("PUT", "/v2/members/1", true), ("DELETE", "/v2/members/1", true),
         ("GET", "/v2/machines", false), ("GET", "/v2/stats/self", false), ("GET", "/v2/stats/store", false),
-        ("GET", "/v2/stats/leader", false), ("GET", "/v2/leader", false), ("GET", "/version", false), ("GET", "/health", false),
+        ("GET", "/v2/stats/leader", false), ("GET", "/v2/leader", false), ("GET", "/version", false),
+        ("GET", "/health", false),
         ("GET", "/metrics", false), ("GET", "/debug/vars", false), ("PUT", "/config/local/log", true),
         ("GET", "/etclite/backup", true),
     ]
@@ -136,14 +140,16 @@ struct V2AuthTests {
     func otherEndpointsAreOpenOrRootOnly() throws {
         for actor in Actor.allCases {
             // Skip the request that would disable authentication in the middle of the test.
-            for endpoint in Self.endpoints where actor != .root || endpoint.path != "/v2/auth/enable" || endpoint.verb != "DELETE"
-            {
+            for endpoint in Self.endpoints
+            where actor != .root || endpoint.path != "/v2/auth/enable" || endpoint.verb != "DELETE" {
                 let response = try server.send(
                     endpoint.verb, endpoint.path, form: endpoint.verb == "PUT" || endpoint.verb == "POST" ? "" : nil,
                     fields: actor.fields)
                 let details = "\(actor) \(endpoint.verb) \(endpoint.path): \(response)"
                 if endpoint.isRootOnly, actor != .root {
-                    #expect(response.status == 401 && response.body == #"{"message":"Insufficient credentials"}"#, "\(details)")
+                    #expect(
+                        response.status == 401 && response.body == #"{"message":"Insufficient credentials"}"#,
+                        "\(details)")
                     #expect(!response.contains("X-Etcd-Cluster-Id"), "\(details)")
                 } else {
                     #expect(response.status != 401, "\(details)")
@@ -167,9 +173,11 @@ struct V2AuthTests {
         }
         for _ in 1...2 { #expect(try read("/own/key", as: .wrongPassword, on: client) == 401) }
         for _ in 1...2 {
-            #expect(try read("/own/key", as: .guest, on: client) == 401 && read("/pub/a", as: .guest, on: client) == 200)
+            #expect(
+                try read("/own/key", as: .guest, on: client) == 401 && read("/pub/a", as: .guest, on: client) == 200)
         }
-        #expect(try read("/other/key", as: .root, on: client) == 200 && read("/own/key", as: .prefix, on: client) == 200)
+        #expect(
+            try read("/other/key", as: .root, on: client) == 200 && read("/own/key", as: .prefix, on: client) == 200)
         try put("users/prefix", #"{"user":"prefix","password":"new"}"#, 200)
         #expect(try read("/own/key", as: .prefix, on: client) == 401, "the old password")
         try put("users/prefix", #"{"user":"prefix","password":"pw"}"#, 200)
@@ -185,7 +193,9 @@ struct V2AuthTests {
     func everythingIsOpenWhileAuthIsOff() throws {
         _ = try server.send("DELETE", "/v2/auth/enable", fields: Actor.root.fields)
         for actor in Actor.allCases {
-            #expect(try server.send("PUT", "/v2/keys/other/key", form: "value=2", fields: actor.fields).status == 200, "\(actor)")
+            #expect(
+                try server.send("PUT", "/v2/keys/other/key", form: "value=2", fields: actor.fields).status == 200,
+                "\(actor)")
             #expect(try server.send("GET", "/v2/auth/users", fields: actor.fields).status == 200, "\(actor)")
         }
     }
@@ -218,7 +228,8 @@ struct V2AuthTests {
             #expect(try client.receive(through: "0\r\n\r\n") == "0\r\n\r\n", "\(path)")
             if path == "roles/prefix" { try put(path, #"{"role":"prefix","grant":{"kv":{"read":["/own/*"]}}}"#, 200) }
         }
-        #expect(try server.send("GET", "/v2/keys/own/key", fields: Actor.prefix.fields).status == 401, "the old password")
+        #expect(
+            try server.send("GET", "/v2/keys/own/key", fields: Actor.prefix.fields).status == 401, "the old password")
         #expect(try server.onLoop { $0.watcherCount } == 1)
         _ = try server.send("PUT", "/v2/keys/own/key", form: "value=3", fields: Actor.root.fields)
         #expect(try root.receive(through: "\n").isEmpty == false)
@@ -251,7 +262,9 @@ struct V2AuthTests {
         #expect(stored.map { $0.hasPrefix("$2a$10$") } == [true])
     }
 
-    @Test("Extra path segments after a name are rejected for any caller and method", arguments: ["GET", "POST", "PUT", "DELETE"])
+    @Test(
+        "Extra path segments after a name are rejected for any caller and method",
+        arguments: ["GET", "POST", "PUT", "DELETE"])
     func extraPathAfterNameIsRejected(verb: String) throws {
         let response = try server.send(verb, "/v2/auth/users/a/b", form: verb == "GET" ? nil : "")
         #expect(response.status == 400 && response.body == #"{"message":"Invalid path"}"#)

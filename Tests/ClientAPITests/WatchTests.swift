@@ -23,7 +23,8 @@ struct WatchTests {
         return String(decoding: bytes.dropLast(2), as: UTF8.self)
     }
 
-    @Test("Headers arrive at once with the index at registration; one event ends the watch and the connection stays open")
+    @Test(
+        "Headers arrive at once with the index at registration; one event ends the watch and the connection stays open")
     func longPollSendsHeadersThenOneEvent() throws {
         let (client, head) = try watch("/a?wait=true")
         #expect(head.contains("X-Etcd-Index: 3\r\n"))
@@ -31,7 +32,8 @@ struct WatchTests {
         #expect(head.contains("X-Raft-Term: 2\r\n"))
         _ = try server.send("PUT", "/v2/keys/b", form: "value=other")
         _ = try server.send("PUT", "/v2/keys/a?noValueOnSuccess=true", form: "value=1")
-        let line = "{\"action\":\"set\",\"node\":{\"key\":\"/a\",\"value\":\"1\",\"modifiedIndex\":5,\"createdIndex\":5}}\n"
+        let line =
+            "{\"action\":\"set\",\"node\":{\"key\":\"/a\",\"value\":\"1\",\"modifiedIndex\":5,\"createdIndex\":5}}\n"
         #expect(try event(client) == line)
         #expect(try client.receive(through: "\r\n\r\n") == "0\r\n\r\n")
         client.send(APIServer.request("GET", "/v2/keys/a"))

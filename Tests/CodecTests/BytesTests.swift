@@ -13,7 +13,8 @@ struct BytesTests {
         writer.write(Array("ab".utf8))
         #expect(
             writer.bytes == [
-                7, 8, 7, 6, 5, 4, 3, 2, 1, 0, 0x7f, 0x80, 0x01, 0xac, 0x02, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
+                7, 8, 7, 6, 5, 4, 3, 2, 1, 0, 0x7f, 0x80, 0x01, 0xac, 0x02, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
+                0xff, 0xff,
                 0x01, 2, 0x61, 0x62,
             ])
     }
@@ -37,7 +38,9 @@ struct BytesTests {
             #expect(reader.readString()?.count == Int(number % 40), "seed \(seed)")
         }
         #expect(reader.isAtEnd)
-        #expect(reader.readByte() == nil && reader.readVarint() == nil && reader.readWord() == nil && reader.readString() == nil)
+        #expect(
+            reader.readByte() == nil && reader.readVarint() == nil && reader.readWord() == nil
+                && reader.readString() == nil)
     }
 
     @Test("A varint that exceeds 64 bits or is unterminated is rejected")

@@ -101,13 +101,16 @@ struct ChainTests {
         return nil
     }
 
-    @Test("A missing, swapped or duplicated row and a flipped bit are detected at the first affected row", arguments: 1...20)
+    @Test(
+        "A missing, swapped or duplicated row and a flipped bit are detected at the first affected row",
+        arguments: 1...20)
     func chainDetectsCorruptionAtFirstAffectedRow(seed: UInt64) {
         var generator = SeededGenerator(seed: seed)
         var log: [(entry: LogEntry, checksum: UInt32)] = []
         for number in 1...30 {
             let payload = EntryPayload(
-                kind: .keys, operation: 1, path: Array("/k\(number % 3)".utf8), value: Array("v".utf8), time: 1, request: 1)
+                kind: .keys, operation: 1, path: Array("/k\(number % 3)".utf8), value: Array("v".utf8), time: 1,
+                request: 1)
             let entry = LogEntry(index: Index(UInt64(number)), term: 1, payload: payload)
             log.append((entry, entry.checksum(after: log.last?.checksum ?? 0)))
         }

@@ -16,7 +16,8 @@ struct CommandCodecTests {
         #expect(
             Self.payload(set)
                 == EntryPayload(
-                    kind: .keys, version: 1, operation: 1, path: Array("/a".utf8), value: Array("1".utf8), options: [], time: 99,
+                    kind: .keys, version: 1, operation: 1, path: Array("/a".utf8), value: Array("1".utf8), options: [],
+                    time: 99,
                     client: Array("c".utf8), request: 5))
 
         var swap = Command(.compareAndSwap, TreePath("/a"))
@@ -40,7 +41,9 @@ struct CommandCodecTests {
         let numbers = Command.Operation.allCases.map { ($0, $0.rawValue) }
         #expect(numbers.map(\.1) == [1, 2, 3, 4, 5, 6, 7, 8])
         #expect(
-            numbers.map(\.0) == [.set, .create, .createInOrder, .update, .compareAndSwap, .delete, .compareAndDelete, .expire])
+            numbers.map(\.0) == [
+                .set, .create, .createInOrder, .update, .compareAndSwap, .delete, .compareAndDelete, .expire,
+            ])
         #expect(EntryKind.empty.rawValue == 0 && EntryKind.keys.rawValue == 1 && EntryKind.membership.rawValue == 2)
     }
 
@@ -121,7 +124,9 @@ struct CommandCodecTests {
         command.ttl = nil
         command.expiration = 467
         command.ttlClockOffset = 7
-        #expect(stamped == CommandCodec.encode(command, time: 400, client: [4], request: 5) && !CommandCodec.hasTTL(stamped))
+        #expect(
+            stamped == CommandCodec.encode(command, time: 400, client: [4], request: 5) && !CommandCodec.hasTTL(stamped)
+        )
         let endless = try #require(CommandCodec.decode(CommandCodec.stamped(payload, at: .max, ttlClockOffset: .max)))
         #expect(endless.expiration == nil)
     }
@@ -130,7 +135,8 @@ struct CommandCodecTests {
     func unknownKindVersionOrOperationIsRejected() {
         let good = Self.payload(Command(.set, TreePath("/a")))
         for change: (inout EntryPayload) -> Void in [
-            { $0.kind = 2 }, { $0.kind = 77 }, { $0.version = 2 }, { $0.version = 0 }, { $0.operation = 0 }, { $0.operation = 9 },
+            { $0.kind = 2 }, { $0.kind = 77 }, { $0.version = 2 }, { $0.version = 0 }, { $0.operation = 0 },
+            { $0.operation = 9 },
         ] {
             var payload = good
             change(&payload)

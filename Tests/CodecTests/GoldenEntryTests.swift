@@ -16,7 +16,8 @@ struct GoldenEntryTests {
     private let c: [UInt8] = [0, 255]
 
     private var v2: [String: Command] {
-        var commands = Dictionary(uniqueKeysWithValues: Command.Operation.allCases.map { ("\($0)", Command($0, TreePath("/a"))) })
+        var commands = Dictionary(
+            uniqueKeysWithValues: Command.Operation.allCases.map { ("\($0)", Command($0, TreePath("/a"))) })
         var swap = Command(.compareAndSwap, TreePath("/a/b"))
         swap.value = b
         swap.previousValue = c
@@ -61,7 +62,8 @@ struct GoldenEntryTests {
         let nested = Txn(compares: [], success: [.put(keepsValue), .put(keepsLease)], failure: [.range(count)])
         return [
             "put": .operation(.put(put)), "leased put": .operation(.put(leased)), "delete": .operation(.delete(delete)),
-            "txn": .operation(.txn(Txn(compares: compares, success: [.put(put), .txn(nested)], failure: [.delete(delete)]))),
+            "txn": .operation(
+                .txn(Txn(compares: compares, success: [.put(put), .txn(nested)], failure: [.delete(delete)]))),
             "range": .operation(.range(range)), "compact": .compact(revision: 300), "forget": .forget(index: 301),
             "grant": .grant(lease: 26, seconds: 60), "revoke": .revoke(leases: [26], isExpiry: false),
             "expire": .revoke(leases: [26, -2], isExpiry: true),
@@ -74,16 +76,19 @@ struct GoldenEntryTests {
         let urls = ["http://a:1", "https://b:2"]
         return [
             "add": .add(Member(id: id, name: "n", peerURLs: urls, clientURLs: ["http://c:3"], isLearner: true)),
-            "remove": .remove(id), "update": .update(id, peerURLs: urls), "publish": .publish(id, name: "n", clientURLs: urls),
+            "remove": .remove(id), "update": .update(id, peerURLs: urls),
+            "publish": .publish(id, name: "n", clientURLs: urls),
             "version": .clusterVersion("3.5.0"), "format": .format(1), "alarm": .alarm(id, .noSpace, isRaised: true),
-            "disarm": .alarm(id, .corrupt, isRaised: false), "alarm without member": .alarm(.none, .noSpace, isRaised: true),
+            "disarm": .alarm(id, .corrupt, isRaised: false),
+            "alarm without member": .alarm(.none, .noSpace, isRaised: true),
         ]
     }
 
     private var v2Auth: [String: V2AuthCommand] {
         let permissions = Permissions(read: [b], write: [c])
         return [
-            "create user": .createUser(User(name: a, password: b, roles: [c])), "set user": .setUser(name: a, password: b),
+            "create user": .createUser(User(name: a, password: b, roles: [c])),
+            "set user": .setUser(name: a, password: b),
             "update user": .updateUser(name: a, password: nil, grant: [b], revoke: [c]), "delete user": .deleteUser(a),
             "create role": .createRole(Role(name: a, permissions: permissions)), "delete role": .deleteRole(a),
             "update role": .updateRole(name: a, grant: permissions, revoke: Permissions(read: [a], write: [b])),
@@ -94,7 +99,8 @@ struct GoldenEntryTests {
     private var v3Auth: [String: V3AuthCommand] {
         [
             "add user": .addUser(a, password: b), "add user without password": .addUser(a, password: nil),
-            "change password": .changePassword(b, of: a), "delete user": .deleteUser(a), "grant role": .grantRole(b, to: a),
+            "change password": .changePassword(b, of: a), "delete user": .deleteUser(a),
+            "grant role": .grantRole(b, to: a),
             "revoke role": .revokeRole(b, from: a), "add role": .addRole(a), "delete role": .deleteRole(a),
             "grant read": .grantRange(RangePermission(.read, KeyRange(c)), to: a),
             "grant write": .grantRange(RangePermission(.write, KeyRange(c, .open)), to: a),
@@ -124,11 +130,14 @@ struct GoldenEntryTests {
         add("v3 auth", v3Auth, V3AuthCodec.encode, V3AuthCodec.decode)
         add("member", membership, { MembershipCodec.encode($0, time: $1, request: $3) }, MembershipCodec.decode)
         add(
-            "clock", ["step": [Int64(-3), 4]], { ClockCodec.encode(step: $0[0], ttlClockOffset: $0[1], time: $1, request: $3) },
+            "clock", ["step": [Int64(-3), 4]],
+            { ClockCodec.encode(step: $0[0], ttlClockOffset: $0[1], time: $1, request: $3) },
             { ClockCodec.decode($0).map { [$0.step, $0.ttlClockOffset] } })
         payloads["member voided"] = payloads["member remove"].map(MembershipCodec.voided)
         for alarm in [Member.Alarm.noSpace, .corrupt] {
-            payloads["rejected by \(alarm.rawValue)"] = payloads["v3 put"].map { AlarmRejection.entry(for: $0, under: [alarm]) }
+            payloads["rejected by \(alarm.rawValue)"] = payloads["v3 put"].map {
+                AlarmRejection.entry(for: $0, under: [alarm])
+            }
         }
         return payloads
     }
@@ -139,7 +148,10 @@ struct GoldenEntryTests {
             EntryPayloadCodec.encode(payload, into: &writer)
             var reader = ByteReader(writer.bytes, from: 0)
             #expect(EntryPayloadCodec.decode(from: &reader) == payload && payload.isApplicable)
-            return [Golden.hex(writer.bytes), "checksum \(LogEntry(index: 5, term: 2, payload: payload).checksum(after: 1))"]
+            return [
+                Golden.hex(writer.bytes),
+                "checksum \(LogEntry(index: 5, term: 2, payload: payload).checksum(after: 1))",
+            ]
         }
         #expect(try Golden.brokenFacts("entries", table) == [])
         #expect(try Golden.unrecorded("entries", table) == [], "run tools/generate/golden")
@@ -150,7 +162,8 @@ struct GoldenEntryTests {
             .empty: Golden.numbers(of: AlarmRejection.Operation.self).union([0]), .clock: [0],
             .keys: Golden.numbers(of: Command.Operation.self), .mvcc: Golden.numbers(of: MVCCCodec.Kind.self),
             .membership: Golden.numbers(of: MembershipCodec.Operation.self),
-            .v2Auth: Golden.numbers(of: V2AuthCodec.Operation.self), .v3Auth: Golden.numbers(of: V3AuthCodec.Operation.self),
+            .v2Auth: Golden.numbers(of: V2AuthCodec.Operation.self),
+            .v3Auth: Golden.numbers(of: V3AuthCodec.Operation.self),
         ]
         let samples = payloads().values
         for kind in Golden.numbers(of: EntryKind.self).compactMap(EntryKind.init) {

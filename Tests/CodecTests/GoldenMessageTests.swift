@@ -17,13 +17,18 @@ struct GoldenMessageTests {
         let bodies: [String: Message.Body] = [
             "pre-vote": .preVote(last: position), "pre-vote reply": .preVoteReply(granted: true),
             "vote": .vote(last: position, isTransfer: true), "vote reply": .voteReply(granted: false),
-            "probe": .append(previous: position, entries: [], commit: 4), "append accepted": .appendAccepted(matched: 9),
-            "append rejected": .appendRejected(previous: 209, hint: position), "heartbeat": .heartbeat(round: 1, commit: 2),
+            "probe": .append(previous: position, entries: [], commit: 4),
+            "append accepted": .appendAccepted(matched: 9),
+            "append rejected": .appendRejected(previous: 209, hint: position),
+            "heartbeat": .heartbeat(round: 1, commit: 2),
             "heartbeat reply": .heartbeatReply(round: 1), "read index": .readIndex(context: 3),
-            "read index reply": .readIndexReply(context: 3, index: 4), "no read index": .readIndexReply(context: 3, index: nil),
+            "read index reply": .readIndexReply(context: 3, index: 4),
+            "no read index": .readIndexReply(context: 3, index: nil),
             "timeout now": .timeoutNow, "snapshot installed": .snapshotInstalled(position),
         ]
-        var messages = bodies.mapValues { PeerMessage.raft(Message(from: from, to: to, term: 300, body: $0), payloads: []) }
+        var messages = bodies.mapValues {
+            PeerMessage.raft(Message(from: from, to: to, term: 300, body: $0), payloads: [])
+        }
         let changes: [ConfigurationChange?] = [nil, .addVoter(to), .addLearner(to), .remove(to)]
         let entries = zip(UInt64(201)..., changes).map {
             EntryHeader(position: LogPosition(index: Index($0), term: 4), change: $1)
@@ -61,9 +66,11 @@ struct GoldenMessageTests {
         digest.leases = 9
         digest.access = 10
         digest.members = 11
-        let archive = ArchiveReport(destination: 12, isAvailable: true, receipts: [.init(timeline: 13, start: 14, end: 15)])
+        let archive = ArchiveReport(
+            destination: 12, isAvailable: true, receipts: [.init(timeline: 13, start: 14, end: 15)])
         for status in Golden.numbers(of: StateStatus.self).compactMap(StateStatus.init) {
-            let report = StateReport(status: status, digests: [digest], isChecked: true, incarnation: 16, archives: [archive])
+            let report = StateReport(
+                status: status, digests: [digest], isChecked: true, incarnation: 16, archives: [archive])
             messages["state report, \(status)"] = .stateReport(from: from, to: to, report)
         }
         return messages

@@ -23,7 +23,8 @@ struct MVCCCodecTests {
         }
         for number in [0, -1, .min, .max] as [Int64] {
             for command in [
-                .compact(revision: number), .grant(lease: number, seconds: number), .revoke(leases: [number, 1], isExpiry: true),
+                .compact(revision: number), .grant(lease: number, seconds: number),
+                .revoke(leases: [number, 1], isExpiry: true),
             ] as [MVCCCommand] {
                 #expect(MVCCCodec.decode(Self.encode(command)) == command)
             }
@@ -38,7 +39,8 @@ struct MVCCCodecTests {
         #expect(put.operation == 1 && put.version == 1 && put.path == key && put.value == value && put.options == [])
         // The transaction that kube-apiserver sends for each update.
         let update = Txn(
-            compares: [Compare(KeyRange(key), .equal, .modified(300))], success: [.put(PutRequest(key: key, value: value))],
+            compares: [Compare(KeyRange(key), .equal, .modified(300))],
+            success: [.put(PutRequest(key: key, value: value))],
             failure: [.range(RangeRequest(KeyRange(key)))])
         let txn = Self.encode(.operation(.txn(update)))
         #expect(txn.operation == 3 && txn.path == key && txn.value == value)
@@ -46,7 +48,9 @@ struct MVCCCodecTests {
         var range = DeleteRequest(KeyRange(Self.bytes("a"), .before(Self.bytes("b"))))
         range.wantsPrevious = true
         let delete = Self.encode(.operation(.delete(range)))
-        #expect(delete.operation == 2 && delete.path == Self.bytes("a") && delete.options == [0, 2, 1, UInt8(ascii: "b"), 1])
+        #expect(
+            delete.operation == 2 && delete.path == Self.bytes("a")
+                && delete.options == [0, 2, 1, UInt8(ascii: "b"), 1])
         let grant = Self.encode(.grant(lease: 0x1234, seconds: 60))
         #expect(grant.operation == 6 && grant.path == Self.bytes("0000000000001234") && grant.value == Self.bytes("60"))
         #expect(Self.encode(.compact(revision: 12)).value == Self.bytes("12"))

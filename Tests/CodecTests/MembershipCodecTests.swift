@@ -18,14 +18,19 @@ struct MembershipCodecTests {
             (
                 MembershipChange.add(
                     Member(
-                        id: id, name: "a b", peerURLs: ["http://h:2380", "http://i:2380"], clientURLs: ["http://h:2379"],
+                        id: id, name: "a b", peerURLs: ["http://h:2380", "http://i:2380"],
+                        clientURLs: ["http://h:2379"],
                         isLearner: true)),
-                UInt8(1), "/8e9e05c52164694d", "name a b\npeer http://h:2380\npeer http://i:2380\nclient http://h:2379\nlearner"
+                UInt8(1), "/8e9e05c52164694d",
+                "name a b\npeer http://h:2380\npeer http://i:2380\nclient http://h:2379\nlearner"
             ),
             (.add(Member(id: MemberID(0xab), peerURLs: ["http://h:2380"])), 1, "/ab", "peer http://h:2380"),
             (.remove(id), 2, "/8e9e05c52164694d", ""),
             (.update(id, peerURLs: ["http://j:1"]), 3, "/8e9e05c52164694d", "peer http://j:1"),
-            (.publish(id, name: "n", clientURLs: ["http://h:2379"]), 4, "/8e9e05c52164694d", "name n\nclient http://h:2379"),
+            (
+                .publish(id, name: "n", clientURLs: ["http://h:2379"]), 4, "/8e9e05c52164694d",
+                "name n\nclient http://h:2379"
+            ),
             (.clusterVersion("3.4.0"), 5, "", "version 3.4.0"),
             (.format(2), 7, "", "version 2"),
         ])
@@ -42,7 +47,8 @@ struct MembershipCodecTests {
 
     @Test("A line break in a name cannot inject other fields")
     func lineBreakInNameCannotInjectFields() {
-        let change = MembershipChange.publish(Self.id, name: "x\nlearner\npeer http://evil:1", clientURLs: ["http://h:2379"])
+        let change = MembershipChange.publish(
+            Self.id, name: "x\nlearner\npeer http://evil:1", clientURLs: ["http://h:2379"])
         #expect(
             MembershipCodec.decode(Self.encode(change))
                 == .publish(Self.id, name: "x learner peer http://evil:1", clientURLs: ["http://h:2379"]))

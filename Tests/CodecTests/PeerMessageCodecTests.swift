@@ -39,7 +39,10 @@ struct PeerMessageCodecTests {
             (raft(.preVoteReply(granted: true)), "0102" + endpoints + "ac02" + "01"),
             (raft(.vote(last: position(200, 3), isTransfer: true)), "0103" + endpoints + "ac02" + "c80103" + "01"),
             (raft(.voteReply(granted: false)), "0104" + endpoints + "ac02" + "00"),
-            (raft(.append(previous: position(4, 2), entries: [], commit: 3)), "0105" + endpoints + "ac02" + "0402" + "03" + "00"),
+            (
+                raft(.append(previous: position(4, 2), entries: [], commit: 3)),
+                "0105" + endpoints + "ac02" + "0402" + "03" + "00"
+            ),
             (
                 raft(
                     .append(
@@ -92,7 +95,8 @@ struct PeerMessageCodecTests {
 
     @Test("Impossible counts and indexes are rejected before any allocation")
     func impossibleCountsAndIndexesAreRejected() {
-        let head = Array(Self.bytes(of: Self.raft(.append(previous: Self.position(4, 2), entries: [], commit: 3))).dropLast())
+        let head = Array(
+            Self.bytes(of: Self.raft(.append(previous: Self.position(4, 2), entries: [], commit: 3))).dropLast())
         for count: UInt64 in [1, 4, 1 << 16, 1 << 32, UInt64(Int.max), .max] {
             var writer = ByteWriter()
             writer.writeVarint(count)
@@ -133,7 +137,8 @@ struct PeerMessageCodecTests {
         #expect(!PeerMessageCodec.canEncode(Self.raft(.timeoutNow, [Self.payload])))
         let many = [EntryPayload](repeating: .empty, count: PeerMessageCodec.maxEntries + 1)
         #expect(!PeerMessageCodec.canEncode(.forward(from: Self.from, to: Self.to, term: 1, number: 1, payloads: many)))
-        #expect(!PeerMessageCodec.canEncode(Self.raft(.append(previous: .origin, entries: [], commit: 0), [Self.payload])))
+        #expect(
+            !PeerMessageCodec.canEncode(Self.raft(.append(previous: .origin, entries: [], commit: 0), [Self.payload])))
     }
 
     @Test("Arbitrary bytes decode to messages or nil, and never trap", arguments: Soak.seeds(4, soak: 20))
@@ -152,10 +157,13 @@ struct PeerMessageCodecTests {
             }
             guard let messages = PeerMessageCodec.decode(bytes) else { continue }
             // Any message that decodes must also round-trip.
-            for message in messages { #expect(PeerMessageCodec.decode(Self.bytes(of: message)) == [message], "seed \(seed)") }
+            for message in messages {
+                #expect(PeerMessageCodec.decode(Self.bytes(of: message)) == [message], "seed \(seed)")
+            }
         }
         for _ in 0..<500 {
-            let noise = (0..<Int.random(in: 0...80, using: &generator)).map { _ in UInt8.random(in: 0...255, using: &generator)
+            let noise = (0..<Int.random(in: 0...80, using: &generator)).map { _ in
+                UInt8.random(in: 0...255, using: &generator)
             }
             _ = PeerMessageCodec.decode([1, UInt8.random(in: 1...35, using: &generator)] + noise)
         }
@@ -198,13 +206,16 @@ enum RandomMessages {
     }
 
     private static func string(_ generator: inout SeededGenerator) -> [UInt8] {
-        (0..<[0, 1, 20, 200].randomElement(using: &generator)!).map { _ in UInt8.random(in: 0...255, using: &generator) }
+        (0..<[0, 1, 20, 200].randomElement(using: &generator)!).map { _ in UInt8.random(in: 0...255, using: &generator)
+        }
     }
 
     private static func payload(_ generator: inout SeededGenerator) -> EntryPayload {
         EntryPayload(
-            rawKind: UInt8.random(in: 0...255, using: &generator), version: UInt8.random(in: 0...255, using: &generator),
-            operation: UInt8.random(in: 0...255, using: &generator), path: string(&generator), value: string(&generator),
+            rawKind: UInt8.random(in: 0...255, using: &generator),
+            version: UInt8.random(in: 0...255, using: &generator),
+            operation: UInt8.random(in: 0...255, using: &generator), path: string(&generator),
+            value: string(&generator),
             options: string(&generator), time: Int64(bitPattern: number(&generator)), client: string(&generator),
             request: number(&generator))
     }

@@ -11,12 +11,14 @@ struct V2AuthCodecTests {
         .createUser(User(name: name("u"), password: name("h"))),
         .createUser(User(name: name("u"), password: name("h"), roles: [])),
         .setUser(name: name("/a/b"), password: nil), .setUser(name: name("u"), password: name("h")),
-        .updateUser(name: name("u"), password: nil, grant: [name("g")], revoke: [name("r"), name("s")]), .deleteUser(name("u")),
+        .updateUser(name: name("u"), password: nil, grant: [name("g")], revoke: [name("r"), name("s")]),
+        .deleteUser(name("u")),
         .createRole(Role(name: name("r"))),
         .createRole(Role(name: name("r"), permissions: Permissions(read: [], write: [name("/a b/*"), [0xff]]))),
         .updateRole(name: name("r"), grant: nil, revoke: nil),
         .updateRole(
-            name: name("r"), grant: Permissions(read: [], write: [name("/w")]), revoke: Permissions(read: [name("/r")], write: [])
+            name: name("r"), grant: Permissions(read: [], write: [name("/w")]),
+            revoke: Permissions(read: [name("/r")], write: [])
         ),
         .deleteRole(name("r")), .enable, .disable,
     ]

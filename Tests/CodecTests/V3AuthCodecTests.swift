@@ -15,7 +15,8 @@ struct V3AuthCodecTests {
         .grantRange(RangePermission(.read, KeyRange([0, 10, 92, 255])), to: name("r")),
         .grantRange(RangePermission(.write, KeyRange([], .open)), to: name("r")),
         .grantRange(RangePermission(.readWrite, KeyRange(name("a"), .before(name("b")))), to: name("r")),
-        .revokeRange(KeyRange(name("a"), .before([10])), from: name("r")), .revokeRange(KeyRange(name("a")), from: name("r")),
+        .revokeRange(KeyRange(name("a"), .before([10])), from: name("r")),
+        .revokeRange(KeyRange(name("a")), from: name("r")),
         .logIn(name("u"), revision: .max, digest: name("0123")),
     ]
 

@@ -6,12 +6,15 @@ import Testing
 @Suite("The choice of API")
 struct APIChoiceTests {
     private func choice(_ line: String, _ environment: [String: String] = [:]) throws -> APIChoice {
-        try APIChoice(line.split(separator: " ").map(String.init), extra: InspectCommands.commands, environment: environment)
+        try APIChoice(
+            line.split(separator: " ").map(String.init), extra: InspectCommands.commands, environment: environment)
     }
 
     @Test(arguments: [
-        "", "help", "help get", "put k v", "compact 5", "get k", "get k extra", "get --prefix k", "watch k", "watch k -- ls -r",
-        "member list", "member remove 1", "member add n --peer-urls=http://a:1", "member add n --learner", "user add root:pw",
+        "", "help", "help get", "put k v", "compact 5", "get k", "get k extra", "get --prefix k", "watch k",
+        "watch k -- ls -r",
+        "member list", "member remove 1", "member add n --peer-urls=http://a:1", "member add n --learner",
+        "user add root:pw",
         "user grant root root", "role revoke app /k", "auth enable", "--endpoint http://a:1 member list",
         "-u root:pw auth enable",
         "--no-sync -C a:1 get k", "nosuch",
@@ -33,7 +36,9 @@ struct APIChoiceTests {
         #expect(try choice(line, ["ETCDCTL_API": "3"]) == .v3(isExplicit: true))
     }
 
-    @Test(arguments: ["--data-dir backup snapshot restore f", "snapshot --name n restore f", "--debug snapshot restore f"])
+    @Test(arguments: [
+        "--data-dir backup snapshot restore f", "snapshot --name n restore f", "--debug snapshot restore f",
+    ])
     func valuesOfACommandsFlagsAreNotCommands(line: String) throws {
         let words = line.split(separator: " ").map(String.init)
         #expect(V3.Runner.operands(of: words).map(\.word) == ["snapshot", "restore", "f"])
@@ -42,7 +47,9 @@ struct APIChoiceTests {
 
     @Test func translationLeavesValuesAndProgramsAlone() {
         #expect(
-            V2Spelling.translated(["-C", "a", "--no-sync", "--password", "-u", "-ca-file=c", "lock", "l", "--", "ls", "-o"])
+            V2Spelling.translated([
+                "-C", "a", "--no-sync", "--password", "-u", "-ca-file=c", "lock", "l", "--", "ls", "-o",
+            ])
                 == ["--endpoints", "a", "--password", "-u", "--cacert=c", "lock", "l", "--", "ls", "-o"])
     }
 }

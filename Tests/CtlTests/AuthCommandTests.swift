@@ -8,7 +8,8 @@ struct AuthCommandTests {
         _ words: [String], password: String? = nil, _ response: StubServer.StubResponse = .json(200, "{}")
     ) async throws -> (Outcome, [String]) {
         try await StubServer.run(respond: { request, _ in
-            request.line == "GET /v2/auth/roles/new" ? .json(404, #"{"message":"auth: Role new does not exist."}"#) : response
+            request.line == "GET /v2/auth/roles/new"
+                ? .json(404, #"{"message":"auth: Role new does not exist."}"#) : response
         }) { server in
             let outcome = await etcdctl(["--no-sync", "--endpoints", server.url] + words, password: password)
             return (outcome, server.lines)
@@ -19,7 +20,10 @@ struct AuthCommandTests {
     func changeSendsOneRequestAndPrintsConfirmation() async throws {
         let cases: [(words: String, out: String, sent: String)] = [
             ("user add bob:b:c", "User bob created", #"PUT /v2/auth/users/bob {"password":"b:c","user":"bob"}"#),
-            ("user grant bob --roles a,b", "User bob updated", #"PUT /v2/auth/users/bob {"grant":["a","b"],"user":"bob"}"#),
+            (
+                "user grant bob --roles a,b", "User bob updated",
+                #"PUT /v2/auth/users/bob {"grant":["a","b"],"user":"bob"}"#
+            ),
             ("user revoke --roles a bob", "User bob updated", #"PUT /v2/auth/users/bob {"revoke":["a"],"user":"bob"}"#),
             ("user remove bob", "User bob removed", "DELETE /v2/auth/users/bob "),
             ("role add new", "Role new created", #"PUT /v2/auth/roles/new {"permissions":{"kv":{}},"role":"new"}"#),
@@ -53,7 +57,9 @@ struct AuthCommandTests {
     @Test("A missing password is prompted for")
     func missingPasswordIsPrompted() async throws {
         let (added, lines) = try await run(["user", "add", "bob"], password: "secret")
-        #expect(added.out == "User bob created\n" && lines == [#"PUT /v2/auth/users/bob {"password":"secret","user":"bob"}"#])
+        #expect(
+            added.out == "User bob created\n"
+                && lines == [#"PUT /v2/auth/users/bob {"password":"secret","user":"bob"}"#])
         let (changed, _) = try await run(["user", "passwd", "bob"], password: "new")
         #expect(changed.out == "Password updated\n")
         #expect(try await run(["user", "passwd", "bob"]).0.status == 1, "stdin is at EOF")
@@ -63,14 +69,18 @@ struct AuthCommandTests {
     func usersAndRolesPrintAsInEtcdctl() async throws {
         let role = #"{"role":"rw","permissions":{"kv":{"read":["/a/*","/b"],"write":null}}}"#
         #expect(
-            try await run(["user", "list"], .json(200, #"{"users":[{"user":"a","roles":[\#(role)]},{"user":"b"}]}"#)).0.out
+            try await run(["user", "list"], .json(200, #"{"users":[{"user":"a","roles":[\#(role)]},{"user":"b"}]}"#)).0
+                .out
                 == "a\nb\n")
         #expect(try await run(["user", "list"], .json(200, #"{"users":null}"#)).0 == Outcome())
         #expect(
-            try await run(["user", "get", "a"], .json(200, #"{"user":"a","roles":[\#(role)]}"#)).0.out == "User: a\nRoles:  rw\n")
+            try await run(["user", "get", "a"], .json(200, #"{"user":"a","roles":[\#(role)]}"#)).0.out
+                == "User: a\nRoles:  rw\n")
         #expect(try await run(["user", "get", "b"], .json(200, #"{"user":"b"}"#)).0.out == "User: b\nRoles: \n")
         #expect(try await run(["role", "list"], .json(200, #"{"roles":[\#(role)]}"#)).0.out == "rw\n")
-        #expect(try await run(["role", "get", "rw"], .json(200, role)).0.out == "Role: rw\nKV Read:\n\t/a/*\n\t/b\nKV Write:\n")
+        #expect(
+            try await run(["role", "get", "rw"], .json(200, role)).0.out
+                == "Role: rw\nKV Read:\n\t/a/*\n\t/b\nKV Write:\n")
     }
 
     @Test("A rejection prints the server's message")
@@ -79,9 +89,11 @@ struct AuthCommandTests {
         for words in [
             ["user", "list"], ["user", "get", "a"], ["role", "get", "r"], ["auth", "enable"], ["user", "add", "a:b"],
         ] {
-            #expect(try await run(words, rejection).0 == Outcome(err: "Insufficient credentials\n", status: 1), "\(words)")
+            #expect(
+                try await run(words, rejection).0 == Outcome(err: "Insufficient credentials\n", status: 1), "\(words)")
         }
-        #expect(try await run(["role", "list"], rejection).0 == Outcome(err: "unexpected status code 401\n", status: 1))
+        #expect(
+            try await run(["role", "list"], rejection).0 == Outcome(err: "unexpected status code 401\n", status: 1))
         #expect(
             try await run(["role", "add", "r"], .json(200, #"{"role":"r"}"#)).0
                 == Outcome(err: "Role r already exists\n", status: 1))

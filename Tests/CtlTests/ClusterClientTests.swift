@@ -71,7 +71,8 @@ struct ClusterClientTests {
     func unreachableClusterExitsWithStatus2Or4() async throws {
         let port = try await closedPort()
         let url = "http://127.0.0.1:\(port)"
-        #expect(await etcdctl(["--endpoints", url, "get"]) == Outcome(err: unavailable(connectionRefused(port)), status: 2))
+        #expect(
+            await etcdctl(["--endpoints", url, "get"]) == Outcome(err: unavailable(connectionRefused(port)), status: 2))
         #expect(
             await etcdctl(["--endpoints", url, "--no-sync", "get", "/k"])
                 == Outcome(err: unavailable(connectionRefused(port)), status: 4))
@@ -103,7 +104,9 @@ struct ClusterClientTests {
         }
     }
 
-    @Test(arguments: [["mk", "/k", "v"], ["watch", "/k"]]) func writeAndWatchAvoidFrozenEndpoints(words: [String]) async throws {
+    @Test(arguments: [["mk", "/k", "v"], ["watch", "/k"]]) func writeAndWatchAvoidFrozenEndpoints(words: [String])
+        async throws
+    {
         try await withFrozenEndpoint { frozen in
             try await StubServer.run(respond: { _, _ in nodeResponse() }) { server in
                 let endpoints = (Array(repeating: frozen, count: 9) + [server.url]).joined(separator: ",")
@@ -205,7 +208,9 @@ struct ClusterClientTests {
             }) { server in
                 home.text = server.url
                 let endpoints = isOtherAnEndpoint ? "\(server.url),\(otherURL)" : server.url
-                #expect(await etcdctl(["--no-sync", "--endpoints", endpoints, "-u", "a:b", "get", "/k"]) == Outcome(out: "v\n"))
+                #expect(
+                    await etcdctl(["--no-sync", "--endpoints", endpoints, "-u", "a:b", "get", "/k"])
+                        == Outcome(out: "v\n"))
                 let hasCredentials = (server.requests + other.requests).map { $0.authorization != nil }
                 if isOtherAnEndpoint {
                     #expect(!hasCredentials.contains(false))

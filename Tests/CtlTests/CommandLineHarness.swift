@@ -13,8 +13,8 @@ struct Outcome: Equatable {
     var status: Int32 = 0
 }
 
-/// Runs one command line, by default with API 2, and collects its output. The default timeouts are too long to expire on a busy machine. `words` can
-/// override them, because the last occurrence of a flag wins.
+/// Runs one command line, by default with API 2, and collects its output. The default timeouts are too long to expire
+/// on a busy machine. `words` can override them, because the last occurrence of a flag wins.
 func etcdctl(
     _ words: [String], flags: [String] = ["--timeout", "60s", "--total-timeout", "60s"], input: String = "",
     password: String? = nil, environment: [String: String] = [:], style: OutputStyle = .plain,

@@ -9,8 +9,10 @@ struct ConnectionAdviceTests {
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(at: directory) }
         func errors(_ words: String..., environment: [String: String] = ["ETCDCTL_API": "3"]) async -> String {
-            await etcdctl(words, flags: ["--command-timeout", "1ms"], environment: environment, kubeadmDirectory: directory.path)
-                .err
+            await etcdctl(
+                words, flags: ["--command-timeout", "1ms"], environment: environment, kubeadmDirectory: directory.path
+            )
+            .err
         }
         #expect(await !errors("kube", "deleted").contains("kubeadm"))
         for name in ["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"] {
@@ -19,7 +21,8 @@ struct ConnectionAdviceTests {
 
         let text = await errors("kube", "deleted")
         #expect(
-            text.hasPrefix("Using kubeadm's certificates in \(directory.path).\n") && text.contains(directory.path + "/"),
+            text.hasPrefix("Using kubeadm's certificates in \(directory.path).\n")
+                && text.contains(directory.path + "/"),
             "\(text)")
         #expect(await !errors("kube", "deleted", "--endpoints", "other:2379").contains("kubeadm"))
         #expect(await !errors("kube", "deleted", environment: ["ETCDCTL_ENDPOINTS": "other:2379"]).contains("kubeadm"))

@@ -27,7 +27,8 @@ final class GRPCStubServer: GRPCResponder, HTTPResponder, Sendable {
     }
 
     private static let responseTypes: [String: any Message.Type] = [
-        "Range": Etcdserverpb_RangeResponse.self, "Put": Etcdserverpb_PutResponse.self, "Txn": Etcdserverpb_TxnResponse.self,
+        "Range": Etcdserverpb_RangeResponse.self, "Put": Etcdserverpb_PutResponse.self,
+        "Txn": Etcdserverpb_TxnResponse.self,
         "Watch": Etcdserverpb_WatchResponse.self, "LeaseGrant": Etcdserverpb_LeaseGrantResponse.self,
         "LeaseRevoke": Etcdserverpb_LeaseRevokeResponse.self, "Status": Etcdserverpb_StatusResponse.self,
         "Snapshot": Etcdserverpb_SnapshotResponse.self, "Authenticate": Etcdserverpb_AuthenticateResponse.self,
@@ -47,7 +48,8 @@ final class GRPCStubServer: GRPCResponder, HTTPResponder, Sendable {
 
     /// Runs `body` with a server on a free port.
     static func run<Result: Sendable>(
-        respond: @escaping @Sendable (Request, _ number: Int) -> Response, _ body: (GRPCStubServer) async throws -> Result
+        respond: @escaping @Sendable (Request, _ number: Int) -> Response,
+        _ body: (GRPCStubServer) async throws -> Result
     ) async throws -> Result {
         let stub = GRPCStubServer(respond)
         let loop = MultiThreadedEventLoopGroup.singleton.next()
@@ -63,7 +65,8 @@ final class GRPCStubServer: GRPCResponder, HTTPResponder, Sendable {
                 parts.value.listener.close()
             }
         }
-        let port = try await loop.flatSubmit { parts.value.listener.bind(.tcp(host: "127.0.0.1", port: 0), .plaintext) }.get()
+        let port = try await loop.flatSubmit { parts.value.listener.bind(.tcp(host: "127.0.0.1", port: 0), .plaintext) }
+            .get()
         stub.port.withLock { $0 = port ?? 0 }
         return try await body(stub)
     }

@@ -36,7 +36,9 @@ struct ImportCommandTests {
     @Test("CRC-32 gives the standard check value")
     func crc32MatchesStandardCheckValue() { #expect(LegacySnapshot.crc32(Array("123456789".utf8)[...]) == 0xcbf4_3926) }
 
-    @Test("Import sets visible keys and requested hidden keys, and extends short TTLs to five minutes", arguments: [false, true])
+    @Test(
+        "Import sets visible keys and requested hidden keys, and extends short TTLs to five minutes",
+        arguments: [false, true])
     func importSetsKeysAndExtendsShortTTLs(isWrapped: Bool) async throws {
         var text = Self.store(far: Self.time(in: 4000), near: Self.time(in: 5))
         if isWrapped {

@@ -16,7 +16,8 @@ struct InspectCommandTests {
 
     @Test func duFailsIfTheServerRepeatsItsCursor() async throws {
         let page = #"{"groups":[],"next":"YQ==","isFiltered":false}"#
-        let outcome = try await StubServer.run(respond: { _, number in .json(number < 10 ? 200 : 500, page) }) { server in
+        let outcome = try await StubServer.run(respond: { _, number in .json(number < 10 ? 200 : 500, page) }) {
+            server in
             await etcdctl3(["--endpoints", server.url, "du"])
         }
         #expect(outcome.status == 1 && outcome.out.isEmpty && outcome.err.contains("makes no progress"), "\(outcome)")
@@ -24,8 +25,11 @@ struct InspectCommandTests {
 
     @Test func globalOptionsOfAPI2AreTranslatedUpToTheOperands() {
         let words = ["--no-sync", "-u", "a:b", "--ca-file=f", "history", "--json", "--", "-o"]
-        #expect(V2Spelling.translated(words) == ["--user", "a:b", "--cacert=f", "history", "--write-out=json", "--", "-o"])
-        let environment = V2Spelling.translated(["ETCDCTL_USERNAME": "a", "ETCDCTL_PEERS": "p", "ETCDCTL_ENDPOINTS": "e"])
+        #expect(
+            V2Spelling.translated(words) == ["--user", "a:b", "--cacert=f", "history", "--write-out=json", "--", "-o"])
+        let environment = V2Spelling.translated([
+            "ETCDCTL_USERNAME": "a", "ETCDCTL_PEERS": "p", "ETCDCTL_ENDPOINTS": "e",
+        ])
         #expect(environment["ETCDCTL_USER"] == "a" && environment["ETCDCTL_ENDPOINTS"] == "e")
     }
 
@@ -33,7 +37,8 @@ struct InspectCommandTests {
         func difference(_ key: UInt8, from before: UInt8, to after: UInt8) -> KeyDifference {
             let states = [before, after].map { KeyState(value: [$0], created: 1, modified: 1) }
             let change = KeyChange(
-                space: .v3, key: [key], index: 1, revision: 1, time: 1, user: nil, client: [], action: .put, before: nil,
+                space: .v3, key: [key], index: 1, revision: 1, time: 1, user: nil, client: [], action: .put,
+                before: nil,
                 after: states[1])
             return KeyDifference(before: states[0], last: change)
         }
@@ -60,7 +65,9 @@ struct InspectCommandTests {
     }
 
     @Test func theMessageOfAServerCannotControlTheTerminal() async throws {
-        let outcome = try await StubServer.run(respond: { _, _ in .json(400, #"{"reason":"invalid","message":"\u001b[2J"}"#) }) {
+        let outcome = try await StubServer.run(respond: { _, _ in
+            .json(400, #"{"reason":"invalid","message":"\u001b[2J"}"#)
+        }) {
             server in await etcdctl3(["--endpoints", server.url, "du"])
         }
         #expect(outcome.status == 1 && outcome.err.contains(#"\u001b[2J"#), "\(outcome)")

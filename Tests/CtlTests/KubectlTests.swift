@@ -13,12 +13,14 @@ struct KubectlTests {
     }
 
     @Test func deniedAdministratorOfKubeadmIsPointedToSuperAdmin() {
-        let denied = #"Error from server (Forbidden): User "kubernetes-admin" cannot get resource "clusterrolebindings""#
+        let denied =
+            #"Error from server (Forbidden): User "kubernetes-admin" cannot get resource "clusterrolebindings""#
         #expect(Kubectl.errorText(Array(denied.utf8), isSecret: false).hasSuffix("super-admin.conf"))
     }
 
     @Test func onlyAFailedConnectionToTheDefaultAddressAsksForKubeconfig() {
-        let unconfigured = "The connection to the server localhost:8080 was refused - did you specify the right host or port?"
+        let unconfigured =
+            "The connection to the server localhost:8080 was refused - did you specify the right host or port?"
         #expect(Kubectl.errorText(Array(unconfigured.utf8), isSecret: false).contains("set KUBECONFIG"))
         let invalid = "Invalid value: localhost:8080"
         #expect(Kubectl.errorText(Array(invalid.utf8), isSecret: false) == invalid)

@@ -32,7 +32,8 @@ struct LockCommandTests {
 
     @Test("A waiter whose key still exists runs the program")
     func waiterWithKeyRunsProgram() async throws {
-        let outcome = try await runAfterWaiting(["lock", "l", "/bin/false"], ownKey: #"{"key":"bC8x","create_revision":"7"}"#)
+        let outcome = try await runAfterWaiting(
+            ["lock", "l", "/bin/false"], ownKey: #"{"key":"bC8x","create_revision":"7"}"#)
         #expect(outcome == Outcome(err: "Error: exit status 1\n", status: 1))
     }
 
@@ -44,7 +45,8 @@ struct LockCommandTests {
         #expect(try await runAfterWaiting(words, ownKey: ownKey) == Outcome(err: message, status: 1))
     }
 
-    /// Runs a command that gets its turn at once. Its key is deleted when `isLost` holds, long before the first renewal is due.
+    /// Runs a command that gets its turn at once. Its key is deleted when `isLost` holds, long before the first renewal
+    /// is due.
     private func runLosingKey(
         _ words: [String], onError: @escaping @Sendable () -> Void = {}, when isLost: @escaping @Sendable () -> Bool
     ) async throws -> Outcome {
@@ -60,12 +62,15 @@ struct LockCommandTests {
             }
         } _: { server in
             await etcdctl(
-                words, flags: ["--command-timeout", "60s", "--endpoints", server.url], environment: ["ETCDCTL_API": "3"],
+                words, flags: ["--command-timeout", "60s", "--endpoints", server.url],
+                environment: ["ETCDCTL_API": "3"],
                 onError: onError)
         }
     }
 
-    @Test(arguments: [["lock", "l"], ["elect", "l", "me"]]) func holderEndsWhenItsKeyIsDeleted(words: [String]) async throws {
+    @Test(arguments: [["lock", "l"], ["elect", "l", "me"]]) func holderEndsWhenItsKeyIsDeleted(words: [String])
+        async throws
+    {
         let outcome = try await runLosingKey(words, when: { true })
         #expect(outcome.status == 1 && outcome.err.hasSuffix("session expired\n"), "\(outcome)")
     }
@@ -81,7 +86,8 @@ struct LockCommandTests {
             case "Txn": .messages(#"{"header":{"revision":"7"},"succeeded":true}"#)
             case "Range" where (try? Etcdserverpb_RangeRequest(serializedBytes: request.bytes))?.limit == 0:
                 .messages(#"{"kvs":[\#(own)]}"#)
-            case "LeaseRevoke" where !hasTimedOut.exchange(true, ordering: .relaxed): .status(14, "etcdserver: request timed out")
+            case "LeaseRevoke" where !hasTimedOut.exchange(true, ordering: .relaxed):
+                .status(14, "etcdserver: request timed out")
             case "LeaseRevoke" where hasTakenEffect: .status(5, "etcdserver: requested lease not found")
             default: .messages("{}")
             }
@@ -100,7 +106,8 @@ struct LockCommandTests {
         // The program ends only after the report.
         let script = "touch \(path); for i in $(seq 600); do test -e \(path) || exit 0; sleep 0.1; done"
         let outcome = try await runLosingKey(
-            ["lock", "l", "--", "/bin/sh", "-c", script], onError: { try? FileManager.default.removeItem(atPath: path) },
+            ["lock", "l", "--", "/bin/sh", "-c", script],
+            onError: { try? FileManager.default.removeItem(atPath: path) },
             when: { FileManager.default.fileExists(atPath: path) })
         #expect(outcome.status == 1 && outcome.err.contains("the command is still running"), "\(outcome)")
     }

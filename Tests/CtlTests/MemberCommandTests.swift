@@ -48,7 +48,9 @@ struct MemberCommandTests {
 
     /// Runs a member command against a server that lists two members and returns `response` for any change.
     private func change(_ words: [String], _ response: StubServer.StubResponse) async throws -> (Outcome, [String]) {
-        try await StubServer.run(respond: { request, _ in request.line.hasPrefix("GET") ? .json(200, Self.twoMembers) : response }
+        try await StubServer.run(respond: { request, _ in
+            request.line.hasPrefix("GET") ? .json(200, Self.twoMembers) : response
+        }
         ) { server in
             let outcome = await etcdctl(["--no-sync", "--endpoints", server.url, "member"] + words)
             return (outcome, server.lines)
@@ -58,7 +60,8 @@ struct MemberCommandTests {
     @Test("member add prints the variables to start the new member with")
     func memberAddPrintsStartupVariables() async throws {
         let (outcome, lines) = try await change(
-            ["add", "new", "http://p:3"], .json(201, #"{"id":"b","name":"","peerURLs":["http://p:3"],"clientURLs":[]}"#))
+            ["add", "new", "http://p:3"], .json(201, #"{"id":"b","name":"","peerURLs":["http://p:3"],"clientURLs":[]}"#)
+        )
         #expect(
             outcome.out == """
                 Added member named new with ID b to cluster
@@ -82,7 +85,8 @@ struct MemberCommandTests {
         let (stopped, _) = try await change(["remove", "a"], .json(500, #"{"message":"etcdserver: server stopped"}"#))
         #expect(stopped.err.contains("has no leader"), "a transient error is retried on other members")
         // etcd itself returns only a generic message.
-        let (silent, _) = try await change(["update", "a", "http://p:3"], .json(500, #"{"message":"Internal Server Error"}"#))
+        let (silent, _) = try await change(
+            ["update", "a", "http://p:3"], .json(500, #"{"message":"Internal Server Error"}"#))
         #expect(silent.err.contains("has no leader") && silent.status == 1)
     }
 
@@ -104,7 +108,8 @@ struct MemberCommandTests {
         let (updated, sent) = try await change(["update", "a", "http://p:4,http://p:5"], noContent)
         #expect(updated == Outcome(out: "Updated member with ID a in cluster\n"))
         #expect(sent == [#"PUT /v2/members/a {"peerURLs":["http://p:4","http://p:5"]}"#])
-        let (missing, _) = try await change(["update", "abc", "http://p:4"], .json(404, #"{"message":"No such member: abc"}"#))
+        let (missing, _) = try await change(
+            ["update", "abc", "http://p:4"], .json(404, #"{"message":"No such member: abc"}"#))
         #expect(missing == Outcome(err: "No such member: abc\n", status: 1))
     }
 

@@ -38,7 +38,8 @@ struct OutputStyleTests {
 
     @Test("Directories are coloured only in a terminal that supports colours")
     func directoriesAreColouredOnlyInColourTerminal() async throws {
-        let body = #"{"action":"get","node":{"dir":true,"nodes":[{"key":"/d","dir":true,"nodes":[{"key":"/d/k","value":"v"}]}]}}"#
+        let body =
+            #"{"action":"get","node":{"dir":true,"nodes":[{"key":"/d","dir":true,"nodes":[{"key":"/d/k","value":"v"}]}]}}"#
         for (style, text) in [
             (OutputStyle.plain, "/d/\n/d/k\n"),
             (OutputStyle(isTerminal: true, isColoured: true), "\u{1b}[34m/d\u{1b}[0m/\n/d/k\n"),

@@ -21,7 +21,9 @@ struct OwnCommandTests {
 
     /// The lines between a heading and the next empty line, without their indentation.
     private func section(_ heading: String, in page: String) -> [String] {
-        let lines = page.split(separator: "\n", omittingEmptySubsequences: false).map { String($0.drop(while: \.isWhitespace)) }
+        let lines = page.split(separator: "\n", omittingEmptySubsequences: false).map {
+            String($0.drop(while: \.isWhitespace))
+        }
         return Array(lines.drop { $0 != heading }.dropFirst().prefix { !$0.isEmpty })
     }
 
@@ -33,7 +35,8 @@ struct OwnCommandTests {
         for example in examples {
             #expect(manual.contains("\n\(example)\n"))
             // The command checks its arguments, and then fails at the cluster or the files.
-            let line = example.replacing("etclitectl", with: "--endpoints nowhere://x").replacing("/var/lib", with: "/nowhere")
+            let line = example.replacing("etclitectl", with: "--endpoints nowhere://x").replacing(
+                "/var/lib", with: "/nowhere")
             let outcome = await run(line)
             #expect(outcome.err.contains("nowhere"), "\(example)")
         }
@@ -52,7 +55,9 @@ struct OwnCommandTests {
 
     @Test func helpListsOurCommandsApart() async {
         let page = await run("--help").out
-        func names(_ heading: String) -> [String] { section(heading, in: page).map { String($0.prefix { $0 != "\t" }) } }
+        func names(_ heading: String) -> [String] {
+            section(heading, in: page).map { String($0.prefix { $0 != "\t" }) }
+        }
         #expect(names("COMMANDS OF ETCLITE:") == Self.paths)
         #expect(Set(names("COMMANDS:")).isDisjoint(with: Self.paths))
     }
@@ -74,7 +79,8 @@ struct OwnCommandTests {
         let empty = #"{"action":"get","node":{"key":"/app","dir":true}}"#
         let missing = #"{"errorCode":100,"message":"Key not found","cause":"/app","index":1}"#
         for api in ["", "2"] {
-            let outcome = try await StubServer.run(respond: { _, _ in exists ? .json(200, empty) : .json(404, missing) }) {
+            let outcome = try await StubServer.run(respond: { _, _ in exists ? .json(200, empty) : .json(404, missing) }
+            ) {
                 server in
                 await run("--timeout 60s --total-timeout 60s --no-sync --endpoints \(server.url) ls /app", api: api)
             }

@@ -12,10 +12,13 @@ struct RevertPlannerTests {
 
     private func file(_ value: String, lease: Int64 = 0, ttl: Int64? = nil) -> KeyState {
         KeyState(
-            value: Array(value.utf8), created: 1, modified: 2, lease: lease, expiration: ttl.map { Self.now + $0 * Self.second })
+            value: Array(value.utf8), created: 1, modified: 2, lease: lease,
+            expiration: ttl.map { Self.now + $0 * Self.second })
     }
 
-    private func change(_ key: String = "/k", _ before: KeyState?, _ after: KeyState?, at index: UInt64 = 30) -> KeyChange {
+    private func change(_ key: String = "/k", _ before: KeyState?, _ after: KeyState?, at index: UInt64 = 30)
+        -> KeyChange
+    {
         KeyChange(
             space: .v3, key: Array(key.utf8), index: index, revision: 5, time: 0, user: nil, client: [], action: .put,
             before: before, after: after)
@@ -81,7 +84,8 @@ struct RevertPlannerTests {
     @Test func keyWhoseLeaseOrTTLEndedIsSkippedUnlessRequested() {
         let options = RevertPlanner.Options(lastOverwritableIndex: Self.until, restoresExpired: true)
         for live in [file("1", lease: 1), file("1", ttl: 1)] {
-            #expect(plan([("/k", live, nil)], options) == [RevertStep(key: Array("/k".utf8), current: nil, target: live)])
+            #expect(
+                plan([("/k", live, nil)], options) == [RevertStep(key: Array("/k".utf8), current: nil, target: live)])
         }
         for ended in [file("1", lease: 2), file("1", ttl: 0)] {
             #expect(status(ended, nil) == .expired)
@@ -102,7 +106,8 @@ struct RevertPlannerTests {
         // "/a-b" sorts between "/a" and "/a/x".
         let paths = ["/a", "/a-b", "/a-b/x", "/a/x", "/a/x/y", "/a0"]
         let states = [directory, directory, file("1"), directory, file("1"), file("1")]
-        #expect(keys(plan(zip(paths, states).map { ($0, nil, $1) })) == ["/a-b/x", "/a-b", "/a/x/y", "/a/x", "/a", "/a0"])
+        #expect(
+            keys(plan(zip(paths, states).map { ($0, nil, $1) })) == ["/a-b/x", "/a-b", "/a/x/y", "/a/x", "/a", "/a0"])
         #expect(keys(plan(zip(paths, states).map { ($0, $1, nil) })) == paths)
         #expect(keys(plan([("/a", file("1"), directory), ("/a/x", nil, file("1"))])) == ["/a/x", "/a"])
     }
@@ -110,7 +115,9 @@ struct RevertPlannerTests {
     @Test func contentsOfAnExpiredDirectoryAreSkipped() {
         var expired = directory
         expired.expiration = Self.now
-        let steps = plan([("/a", expired, nil), ("/a-b", file("1"), nil), ("/a/x", file("1"), nil), ("/b", file("1"), nil)])
+        let steps = plan([
+            ("/a", expired, nil), ("/a-b", file("1"), nil), ("/a/x", file("1"), nil), ("/b", file("1"), nil),
+        ])
         #expect(steps.map(\.status) == [.expired, .planned, .expired, .planned])
     }
 

@@ -17,7 +17,9 @@ struct SRVEndpointTests {
             let port = server.port
             let isAllowed = !flags.isEmpty
             let given = isAllowed ? "http://127.0.0.1:1" : server.url
-            let outcome = await etcdctl(["--no-sync", "-D", "example.test", "--endpoints", given] + flags + ["get", "k"]) {
+            let outcome = await etcdctl(
+                ["--no-sync", "-D", "example.test", "--endpoints", given] + flags + ["get", "k"]
+            ) {
                 domain in
                 #expect(domain == "example.test")
                 return [Self.target(.http, isAllowed ? port : 1)]
@@ -34,7 +36,9 @@ struct SRVEndpointTests {
         } _: { server in
             let port = server.port
             let environment = ["ETCDCTL_DISCOVERY_SRV": "a.test", "ETCDCTL_INSECURE_DISCOVERY": "true"]
-            let outcome = await etcdctl(["--no-sync", "get", "k"], environment: environment) { _ in [Self.target(.http, port)] }
+            let outcome = await etcdctl(["--no-sync", "get", "k"], environment: environment) { _ in
+                [Self.target(.http, port)]
+            }
             #expect(outcome == Outcome(out: "v\n", err: "", status: 0))
         }
         let none = await etcdctl(["-D", "a.test", "get", "k"]) { _ in

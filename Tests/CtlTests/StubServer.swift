@@ -5,8 +5,8 @@ import Synchronization
 
 @testable import HTTPTransport
 
-/// An in-process HTTP server. It passes each request to a closure, writes the returned bytes without validation, and closes the
-/// connection.
+/// An in-process HTTP server. It passes each request to a closure, writes the returned bytes without validation, and
+/// closes the connection.
 final class StubServer: Sendable {
     struct Request: Sendable, Equatable {
         var line: String
@@ -139,7 +139,9 @@ func closedPort() async throws -> Int {
 
 /// Runs `body` with the URL of a port that accepts connections and never responds, like that of a frozen member.
 func withFrozenEndpoint(_ body: (String) async throws -> Void) async throws {
-    let channel = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton).bind(host: "127.0.0.1", port: 0).get()
+    let channel = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton).bind(
+        host: "127.0.0.1", port: 0
+    ).get()
     defer { channel.close(promise: nil) }
     try await body("http://127.0.0.1:\(channel.localAddress?.port ?? 0)")
 }

@@ -9,10 +9,13 @@ import Testing
 /// Tests the v3 client's requests and output against a stub server. EndToEndTests runs it against a real etcd.
 @Suite("v3 commands")
 struct V3CommandTests {
-    private static let header = #""header":{"cluster_id":"9223372036854775809","member_id":"2","revision":"7","raft_term":"2"}"#
+    private static let header =
+        #""header":{"cluster_id":"9223372036854775809","member_id":"2","revision":"7","raft_term":"2"}"#
     private static let pair = #"{"key":"Zm9v","create_revision":"3","mod_revision":"4","version":"2","value":"YmFy"}"#
 
-    @Test("A command of only one API version selects that version; a shared command follows ETCDCTL_API, which defaults to 3")
+    @Test(
+        "A command of only one API version selects that version; a shared command follows ETCDCTL_API, which defaults to 3"
+    )
     func apiVersionFollowsCommandAndEnvironment() async throws {
         let unset = ["ETCDCTL_API": ""]
         try await GRPCStubServer.run { request, _ in
@@ -21,12 +24,16 @@ struct V3CommandTests {
             let flags = ["--endpoints", server.url]
             #expect(await etcdctl(["put", "foo", "bar"], flags: flags, environment: unset) == Outcome(out: "OK\n"))
             #expect(
-                await etcdctl(["get", "foo"], flags: flags + ["--no-sync"], environment: unset) == Outcome(out: "foo\nbar\n"))
-            #expect(await etcdctl(["get", "foo"], flags: flags, environment: ["ETCDCTL_API": "3"]) == Outcome(out: "foo\nbar\n"))
+                await etcdctl(["get", "foo"], flags: flags + ["--no-sync"], environment: unset)
+                    == Outcome(out: "foo\nbar\n"))
+            #expect(
+                await etcdctl(["get", "foo"], flags: flags, environment: ["ETCDCTL_API": "3"])
+                    == Outcome(out: "foo\nbar\n"))
         }
         try await StubServer.run(respond: { _, _ in nodeResponse("get", value: "two") }) { server in
             let flags = ["--endpoints", server.url]
-            #expect(await etcdctl(["set", "foo", "x"], flags: flags + ["--no-sync"], environment: unset).out == "two\n")
+            #expect(
+                await etcdctl(["set", "foo", "x"], flags: flags + ["--no-sync"], environment: unset).out == "two\n")
             #expect(
                 await etcdctl(["get", "foo"], flags: flags + ["--no-sync"], environment: ["ETCDCTL_API": "2"])
                     == Outcome(out: "two\n"))
@@ -48,7 +55,8 @@ struct V3CommandTests {
                 ["put", "k", "--endpoints=\(server.url)", "--lease", "1f", "--", "-v"],
             ] { #expect(await etcdctl3(words) == Outcome(out: "OK\n")) }
             _ = await etcdctl3([
-                "get", "--endpoints", server.url, "/a", "--prefix", "--limit=3", "--sort-by=modify", "--order", "descend",
+                "get", "--endpoints", server.url, "/a", "--prefix", "--limit=3", "--sort-by=modify", "--order",
+                "descend",
             ])
             let bodies = server.requests.map(\.bytes)
             #expect(bodies[0] == bodies[1])
@@ -65,18 +73,22 @@ struct V3CommandTests {
         try await GRPCStubServer.run { _, _ in
             .messages("{\(Self.header),\"kvs\":[\(Self.pair)],\"count\":\"1\"}")
         } _: { server in
-            func get(_ flags: String...) async -> Outcome { await etcdctl3(["get", "foo", "--endpoints", server.url] + flags) }
+            func get(_ flags: String...) async -> Outcome {
+                await etcdctl3(["get", "foo", "--endpoints", server.url] + flags)
+            }
             #expect(
                 await get("-w", "json").out
                     == #"{"header":{"cluster_id":9223372036854775809,"member_id":2,"revision":7,"raft_term":2},"#
-                    + #""kvs":[{"key":"Zm9v","create_revision":3,"mod_revision":4,"version":2,"value":"YmFy"}],"count":1}"# + "\n"
+                    + #""kvs":[{"key":"Zm9v","create_revision":3,"mod_revision":4,"version":2,"value":"YmFy"}],"count":1}"#
+                    + "\n"
             )
             #expect(
                 await get("-w", "fields").out.hasPrefix(
                     "\"ClusterID\" : 9223372036854775809\n\"MemberID\" : 2\n\"Revision\" : 7\n"))
             #expect(await get("--hex").out == "\\x66\\x6f\\x6f\n\\x62\\x61\\x72\n")
             #expect(await get("--print-value-only").out == "bar\n")
-            #expect(await get("-w", "table") == Outcome(err: "Error: table not supported as output format\n", status: 4))
+            #expect(
+                await get("-w", "table") == Outcome(err: "Error: table not supported as output format\n", status: 4))
         }
     }
 
@@ -88,13 +100,16 @@ struct V3CommandTests {
             let flags = ["--endpoints", server.url]
             #expect(
                 await etcdctl3(flags + ["lease", "revoke", "1"])
-                    == Outcome(err: "Error: failed to revoke lease (etcdserver: requested lease not found)\n", status: 1))
+                    == Outcome(
+                        err: "Error: failed to revoke lease (etcdserver: requested lease not found)\n", status: 1))
         }
         let port = try await closedPort()
         let unreachable = await etcdctl(
             ["get", "a"], flags: ["--endpoints", "127.0.0.1:\(port)", "--command-timeout", "50ms"],
             environment: ["ETCDCTL_API": "3"])
-        #expect(unreachable.status == 1 && unreachable.err.hasSuffix("Error: context deadline exceeded\n"), "\(unreachable)")
+        #expect(
+            unreachable.status == 1 && unreachable.err.hasSuffix("Error: context deadline exceeded\n"), "\(unreachable)"
+        )
     }
 
     @Test("A request fails over to the next endpoint and carries the user's token")
@@ -105,7 +120,8 @@ struct V3CommandTests {
                 ? .messages("{\(Self.header),\"token\":\"t.1\"}") : .messages("{\(Self.header)}")
         } _: { server in
             let outcome = await etcdctl3(
-                ["get", "a"], environment: ["ETCDCTL_ENDPOINTS": "127.0.0.1:\(port),\(server.url)", "ETCDCTL_USER": "u:p:w"])
+                ["get", "a"],
+                environment: ["ETCDCTL_ENDPOINTS": "127.0.0.1:\(port),\(server.url)", "ETCDCTL_USER": "u:p:w"])
             #expect(outcome.status == 0)
             #expect(server.requests.map(\.token) == [nil, "t.1"])
             let login = try Etcdserverpb_AuthenticateRequest(serializedBytes: server.requests[0].bytes)
@@ -135,7 +151,8 @@ struct V3CommandTests {
         } _: { server in
             let outcome = await etcdctl3(["watch", "foo", "--endpoints", server.url])
             #expect(outcome.out == "PUT\nfoo\nbar\n")
-            #expect(outcome.status == 5 && outcome.err.hasSuffix("Error: watch is canceled by the server\n"), "\(outcome)")
+            #expect(
+                outcome.status == 5 && outcome.err.hasSuffix("Error: watch is canceled by the server\n"), "\(outcome)")
             #expect(outcome.err.contains("watch was canceled (etcdserver: mvcc: required revision has been compacted)"))
             let resumed = try Etcdserverpb_WatchRequest(serializedBytes: server.requests[1].bytes)
             #expect(resumed.createRequest.startRevision == 8)
@@ -156,14 +173,18 @@ struct V3CommandTests {
             #expect(txn.success.count == 2 && txn.failure.isEmpty)
         }
         let outcome = await etcdctl3(["txn"], input: "value(a) = 1\n")
-        #expect(outcome == Outcome(err: "Error: malformed comparison: value(a) = 1; got value(\"\")  \"\"\n", status: 3))
+        #expect(
+            outcome == Outcome(err: "Error: malformed comparison: value(a) = 1; got value(\"\")  \"\"\n", status: 3))
     }
 
     @Test("Strings, durations and sizes are formatted as in Go")
     func valuesAreFormattedAsInGo() {
-        #expect(GoFormat.quoted([0x61, 0xff, 0x09, 0xc3, 0xa9, 0x22, 0xc2, 0xa0, 0xe2, 0x82]) == #""a\xff\té\"\u00a0\xe2\x82""#)
+        #expect(
+            GoFormat.quoted([0x61, 0xff, 0x09, 0xc3, 0xa9, 0x22, 0xc2, 0xa0, 0xe2, 0x82])
+                == #""a\xff\té\"\u00a0\xe2\x82""#)
         let durations: [(Duration, String)] = [
-            (.zero, "0s"), (.nanoseconds(999), "999ns"), (.nanoseconds(1500), "1.5µs"), (.nanoseconds(3_016_777), "3.016777ms"),
+            (.zero, "0s"), (.nanoseconds(999), "999ns"), (.nanoseconds(1500), "1.5µs"),
+            (.nanoseconds(3_016_777), "3.016777ms"),
             (.milliseconds(2500), "2.5s"), (.seconds(61), "1m1s"), (.milliseconds(3_600_500), "1h0m0.5s"),
         ]
         for (duration, text) in durations { #expect(GoFormat.duration(duration) == text) }

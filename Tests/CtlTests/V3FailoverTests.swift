@@ -12,12 +12,17 @@ struct V3FailoverTests {
     private static let event = #"{"events":[{"kv":{"key":"aw==","value":"dg==","mod_revision":"8"}}]}"#
 
     /// Runs a command against two members that share one script, whose `number` counts the requests of both.
-    private func runOnTwo(_ words: [String], respond: @escaping Respond) async throws -> (outcome: Outcome, methods: [[String]]) {
+    private func runOnTwo(_ words: [String], respond: @escaping Respond) async throws -> (
+        outcome: Outcome, methods: [[String]]
+    ) {
         let count = Atomic(0)
         let shared: Respond = { request, _ in respond(request, count.add(1, ordering: .relaxed).newValue) }
         return try await GRPCStubServer.run(respond: shared) { first in
             try await GRPCStubServer.run(respond: shared) { second in
-                (await etcdctl3(["--endpoints", "\(first.url),\(second.url)"] + words), [first.methods, second.methods])
+                (
+                    await etcdctl3(["--endpoints", "\(first.url),\(second.url)"] + words),
+                    [first.methods, second.methods]
+                )
             }
         }
     }
@@ -38,7 +43,9 @@ struct V3FailoverTests {
 
     // MARK: Endpoints
 
-    @Test(arguments: [["put", "k", "v"], ["get", "k"], ["member", "list"]]) func frozenFirstEndpointIsSkipped(words: [String])
+    @Test(arguments: [["put", "k", "v"], ["get", "k"], ["member", "list"]]) func frozenFirstEndpointIsSkipped(
+        words: [String]
+    )
         async throws
     {
         try await withFrozenEndpoint { frozen in
@@ -49,7 +56,9 @@ struct V3FailoverTests {
         }
     }
 
-    @Test(arguments: ["etcdserver: no leader", "there is no connection available", "etcdserver: rpc not supported for learner"])
+    @Test(arguments: [
+        "etcdserver: no leader", "there is no connection available", "etcdserver: rpc not supported for learner",
+    ])
     func unprocessedWriteIsSentAgain(message: String) async throws {
         let (outcome, methods) = try await runOnTwo(["put", "k", "v"]) { _, number in
             number == 1 ? .status(14, message) : .messages("{}")
@@ -58,14 +67,17 @@ struct V3FailoverTests {
     }
 
     @Test func onlyAReadIsRepeatedAfterAnUnknownOutcome() async throws {
-        let respond: Respond = { _, number in number == 1 ? .status(14, "etcdserver: request timed out") : .messages("{}") }
+        let respond: Respond = { _, number in
+            number == 1 ? .status(14, "etcdserver: request timed out") : .messages("{}")
+        }
         let write = try await runOnTwo(["put", "k", "v"], respond: respond)
         #expect(write.outcome == Outcome(err: "Error: etcdserver: request timed out\n", status: 1))
         #expect(write.methods.joined().count == 1)
         #expect(try await runOnTwo(["get", "k"], respond: respond).outcome.status == 0)
     }
 
-    @Test(arguments: ["l", "s"]) func onlyALinearizableReadAvoidsMembersWithoutALeader(consistency: String) async throws {
+    @Test(arguments: ["l", "s"]) func onlyALinearizableReadAvoidsMembersWithoutALeader(consistency: String) async throws
+    {
         let (outcome, _) = try await runOnTwo(["get", "k", "--consistency", consistency]) { request, _ in
             #expect(request.requiresLeader == (consistency == "l"))
             return .messages("{}")
@@ -104,7 +116,8 @@ struct V3FailoverTests {
         let created = #"{"header":{"revision":"7"},"created":true}"#
         let (outcome, requests) = try await runAsUser(["watch", "k"]) { _, number in
             .messages(
-                number == 2 ? created + "\n" + Self.event : #"{"created":true,"canceled":true,"cancel_reason":"\#(reason)"}"#)
+                number == 2
+                    ? created + "\n" + Self.event : #"{"created":true,"canceled":true,"cancel_reason":"\#(reason)"}"#)
         }
         #expect(outcome.out == "PUT\nk\nv\n" && outcome.status == 5 && outcome.err.contains(reason), "\(outcome)")
         try #require(requests.map(\.token) == [nil, "t1", "t1", nil, "t2"])

@@ -15,12 +15,15 @@ struct V3InvalidResponseTests {
     }
 
     private func run(_ words: [String], bytes: [UInt8]) async throws -> Outcome {
-        try await GRPCStubServer.run(respond: { _, _ in .bytes(bytes) }) { await etcdctl3(["--endpoints", $0.url] + words) }
+        try await GRPCStubServer.run(respond: { _, _ in .bytes(bytes) }) {
+            await etcdctl3(["--endpoints", $0.url] + words)
+        }
     }
 
     @Test(arguments: [-1, 3])
     func unknownPermissionTypeIsPrintedAsNumber(type: Int) async throws {
-        let outcome = try await run(["role", "get", "r", "-w", "fields"], responses: [#"{"perm":[{"permType":\#(type)}]}"#])
+        let outcome = try await run(
+            ["role", "get", "r", "-w", "fields"], responses: [#"{"perm":[{"permType":\#(type)}]}"#])
         #expect(outcome.status == 0 && outcome.out.contains("\"PermType\" :  \(type)\n"), "\(outcome)")
     }
 
@@ -33,7 +36,9 @@ struct V3InvalidResponseTests {
     @Test
     func unknownFieldsAreIgnored() async throws {
         // Field 15, then an alarm of member 1.
-        #expect(try await run(["alarm", "list"], bytes: [0x78, 1, 0x12, 2, 8, 1]) == Outcome(out: "memberID:1 alarm:NONE \n"))
+        #expect(
+            try await run(["alarm", "list"], bytes: [0x78, 1, 0x12, 2, 8, 1])
+                == Outcome(out: "memberID:1 alarm:NONE \n"))
     }
 
     @Test
@@ -52,7 +57,8 @@ struct V3InvalidResponseTests {
         let responses = [
             #"{"ID":"1","TTL":"\#(Int64.max)"}"#, #"{"header":{"revision":"\#(Int64.min)"},"succeeded":true}"#, "{}",
         ]
-        #expect(try await run(["lock", "l"], responses: responses) == Outcome(err: "Error: session expired\n", status: 1))
+        #expect(
+            try await run(["lock", "l"], responses: responses) == Outcome(err: "Error: session expired\n", status: 1))
     }
 
     @Test(arguments: [512, 544])

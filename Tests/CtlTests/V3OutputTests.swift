@@ -14,13 +14,15 @@ struct V3OutputTests {
 
     @Test
     func jsonUsesGoEscapes() async throws {
-        let outcome = try await run(["user", "list", "-w", "json"], response: #"{"users":["<a&b>","\b\"\\","\u0080\u2028"]}"#)
+        let outcome = try await run(
+            ["user", "list", "-w", "json"], response: #"{"users":["<a&b>","\b\"\\","\u0080\u2028"]}"#)
         #expect(outcome.out == #"{"users":["\u003ca\u0026b\u003e","\u0008\"\\","\#u{80}\u2028"]}\#n"#)
     }
 
     @Test
     func jsonWrapsTransactionResponsesAsGoDoes() async throws {
-        let response = #"{"succeeded":true,"responses":[{"response_put":{}},{"response_delete_range":{"deleted":"2"}}]}"#
+        let response =
+            #"{"succeeded":true,"responses":[{"response_put":{}},{"response_delete_range":{"deleted":"2"}}]}"#
         let operations = #"{"Response":{"ResponsePut":{}}},{"Response":{"ResponseDeleteRange":{"deleted":2}}}"#
         let outcome = try await run(["txn", "-w", "json"], input: "\n\n\n", response: response)
         #expect(outcome.out == #"{"succeeded":true,"responses":[\#(operations)]}\#n"#)
@@ -31,13 +33,15 @@ struct V3OutputTests {
         let response = #"{"dbSize":"1","storageVersion":"3.6.0","dbSizeQuota":"2","downgradeInfo":{}}"#
         let outcome = try await run(["endpoint", "status", "-w", "json"], response: response)
         #expect(
-            outcome.out.hasSuffix(#","Status":{"dbSize":1,"storageVersion":"3.6.0","dbSizeQuota":2,"downgradeInfo":{}}}]\#n"#),
+            outcome.out.hasSuffix(
+                #","Status":{"dbSize":1,"storageVersion":"3.6.0","dbSizeQuota":2,"downgradeInfo":{}}}]\#n"#),
             "\(outcome)")
     }
 
     @Test
     func protobufIsTheBinaryEncoding() async throws {
-        let outcome = try await run(["get", "k", "-w", "protobuf"], response: #"{"header":{"revision":"7"},"count":"1"}"#)
+        let outcome = try await run(
+            ["get", "k", "-w", "protobuf"], response: #"{"header":{"revision":"7"},"count":"1"}"#)
         #expect(Array(outcome.out.utf8) == [0x0a, 2, 0x18, 7, 0x20, 1])
     }
 

@@ -16,7 +16,8 @@ struct WatchCommandTests {
         try await StubServer.run(respond: { _, _ in nodeResponse(value: "w") }) { server in
             let flags = ["--no-sync", "--endpoints", server.url]
             #expect(await etcdctl(flags + ["watch", "/k"]) == Outcome(out: "w\n"))
-            #expect(await etcdctl(flags + ["watch", "-r", "--after-index", "3", "/k"]) == Outcome(out: "[set] /k\nw\n"))
+            #expect(
+                await etcdctl(flags + ["watch", "-r", "--after-index", "3", "/k"]) == Outcome(out: "[set] /k\nw\n"))
             #expect(
                 server.lines == [
                     "GET /v2/keys/k?recursive=false&wait=true&waitIndex=0",

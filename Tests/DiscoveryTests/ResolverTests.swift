@@ -18,8 +18,8 @@ private final class NameServer: Sendable {
 
     var resolver: DNSResolver { DNSResolver(loopbackPorts: [port]) }
 
-    /// - Parameter respond: Returns the messages to send, as datagrams or on the stream without their length prefix; empty for
-    ///   none.
+    /// - Parameter respond: Returns the messages to send, as datagrams or on the stream without their length prefix;
+    ///   empty for none.
     static func run(
         respond: @escaping @Sendable (Query) -> [[UInt8]], _ body: @escaping @Sendable (NameServer) throws -> Void
     ) async throws {
@@ -41,7 +41,8 @@ private final class NameServer: Sendable {
 
     /// A free UDP port may be in use for TCP; in that case try another.
     private static func bind(
-        datagrams: @escaping @Sendable (any Channel) throws -> Void, stream: @escaping @Sendable (any Channel) throws -> Void
+        datagrams: @escaping @Sendable (any Channel) throws -> Void,
+        stream: @escaping @Sendable (any Channel) throws -> Void
     ) async throws -> (any Channel, any Channel) {
         let group = MultiThreadedEventLoopGroup.singleton
         var attempts = 0
@@ -52,7 +53,8 @@ private final class NameServer: Sendable {
             do {
                 let second = try await ServerBootstrap(group: group)
                     .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
-                    .childChannelInitializer { channel in channel.eventLoop.makeCompletedFuture { try stream(channel) } }
+                    .childChannelInitializer { channel in channel.eventLoop.makeCompletedFuture { try stream(channel) }
+                    }
                     .bind(host: "127.0.0.1", port: first.localAddress?.port ?? 0).get()
                 return (first, second)
             } catch {
@@ -85,7 +87,8 @@ private final class NameServer: Sendable {
             labels.append(String(decoding: bytes[(offset + 1)..<min(end, bytes.count)], as: UTF8.self))
             offset = end
         }
-        return Query(id: UInt16(bytes[0]) << 8 | UInt16(bytes[1]), name: labels.joined(separator: "."), isStream: isStream)
+        return Query(
+            id: UInt16(bytes[0]) << 8 | UInt16(bytes[1]), name: labels.joined(separator: "."), isStream: isStream)
     }
 
     private final class Datagrams: ChannelInboundHandler {
@@ -97,7 +100,7 @@ private final class NameServer: Sendable {
         init(log: Log, respond: @escaping @Sendable (Query) -> [[UInt8]]) {
             self.log = log
             self.respond = respond
-         }
+        }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             let envelope = unwrapInboundIn(data)
@@ -105,7 +108,8 @@ private final class NameServer: Sendable {
             log.queries.withLock { $0.append(query) }
             for bytes in respond(query) {
                 context.writeAndFlush(
-                    wrapOutboundOut(AddressedEnvelope(remoteAddress: envelope.remoteAddress, data: ByteBuffer(bytes: bytes))),
+                    wrapOutboundOut(
+                        AddressedEnvelope(remoteAddress: envelope.remoteAddress, data: ByteBuffer(bytes: bytes))),
                     promise: nil)
             }
         }
@@ -120,7 +124,7 @@ private final class NameServer: Sendable {
         init(log: Log, respond: @escaping @Sendable (Query) -> [[UInt8]]) {
             self.log = log
             self.respond = respond
-         }
+        }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             let query = NameServer.query(Array(unwrapInboundIn(data).readableBytesView.dropFirst(2)), isStream: true)

@@ -21,14 +21,19 @@ struct AuthBucketTests {
         V3AuthStore(isEnabled: true, revision: 9, users: [], roles: [V3Role(name: [1], grants: grants)])
     }
 
-    @Test("A store reads back unchanged, also with names that fill a page", arguments: [1, 2100, AuthLimits.maxNameBytes])
+    @Test(
+        "A store reads back unchanged, also with names that fill a page", arguments: [1, 2100, AuthLimits.maxNameBytes])
     func storeReadsBack(nameBytes: Int) throws {
         let users = (UInt8(247)...255).map { number in
             V3User(
-                name: AuthName(repeating: number, count: nameBytes), password: number % 2 == 0 ? nil : [number], roles: [[255]])
+                name: AuthName(repeating: number, count: nameBytes), password: number % 2 == 0 ? nil : [number],
+                roles: [[255]])
         }
-        let grants = [RangePermission(.read, KeyRange([1], .open)), RangePermission(.write, KeyRange([2], .before([3])))]
-        let store = V3AuthStore(isEnabled: true, revision: 42, users: users, roles: [V3Role(name: [255], grants: grants)])
+        let grants = [
+            RangePermission(.read, KeyRange([1], .open)), RangePermission(.write, KeyRange([2], .before([3]))),
+        ]
+        let store = V3AuthStore(
+            isEnabled: true, revision: 42, users: users, roles: [V3Role(name: [255], grants: grants)])
         #expect(try readBack(store) == store)
     }
 

@@ -7,8 +7,9 @@ import V2Store
 
 @testable import EtcdFormats
 
-/// The data directory of a real etcd 3.4. It has 12 writes to each store, alternating and partly to the same keys, one deletion
-/// in each store, one key with a TTL, and a lease. The snapshot is at index 21. The trailing zeros of the WAL were removed.
+/// The data directory of a real etcd 3.4. It has 12 writes to each store, alternating and partly to the same keys, one
+/// deletion in each store, one key with a TTL, and a lease. The snapshot is at index 21. The trailing zeros of the WAL
+/// were removed.
 private final class EtcdDirectory {
     let path = FileManager.default.temporaryDirectory.path + "/etclite-etcd-\(UUID().uuidString)"
     var database: String { path + "/member/snap/db" }
@@ -60,7 +61,9 @@ struct EtcdFormatTests {
         #expect(keys.map(\.modified) == Array(2...14))
         #expect(keys.suffix(2).map { String(decoding: $0.key, as: UTF8.self) } == ["k2", "k1"])
         #expect(keys.last == KeyValue(key: Array("k1".utf8), modified: 14), "the deletion at the latest revision")
-        #expect(keys.contains(KeyValue(key: Array("k3".utf8), value: Array("v8".utf8), created: 4, modified: 9, version: 2)))
+        #expect(
+            keys.contains(KeyValue(key: Array("k3".utf8), value: Array("v8".utf8), created: 4, modified: 9, version: 2))
+        )
         #expect(!BoltFile.isBoltFile(directory.log) && BoltFile.isBoltFile(directory.database))
     }
 
@@ -73,25 +76,33 @@ struct EtcdFormatTests {
         let entries = try directory.entries()
         #expect(entries.indices.allSatisfy { entries[$0].hasPrefix("\(22 + $0) ") } && entries.count > 9, "\(entries)")
         #expect(
-            entries.contains { $0.contains("Operation.set") && $0.contains("expiration: Optional(1898105051888644848)") },
+            entries.contains {
+                $0.contains("Operation.set") && $0.contains("expiration: Optional(1898105051888644848)")
+            },
             "\(entries)")
     }
 
-    @Test("A v2 snapshot keeps names that differ only in Unicode normalization, allows any depth, and rejects invalid JSON")
+    @Test(
+        "A v2 snapshot keeps names that differ only in Unicode normalization, allows any depth, and rejects invalid JSON"
+    )
     func v2SnapshotKeepsByteNamesAndRejectsInvalidJSON() throws {
         func node(_ children: String) -> String {
             #"{"Path":"/x","CreatedIndex":3,"ModifiedIndex":4,"ExpireTime":"0001-01-01T00:00:00Z","Value":"<\u00e9\n\ud83d\ude00>","Children":\#(children)}"#
         }
         let names = #"{"\u00e9":\#(node("null")),"e\u0301":\#(node("null")), "empty":\#(node("{}"))}"#
-        let found = try V2StoreSnapshot(Array(#"{"Stats":{"a":[1,{"b":"}"}]},"Root":\#(node(names)),"CurrentIndex":9}"#.utf8))
+        let found = try V2StoreSnapshot(
+            Array(#"{"Stats":{"a":[1,{"b":"}"}]},"Root":\#(node(names)),"CurrentIndex":9}"#.utf8))
         #expect(found.index == 9 && found.nodes.map(\.node.isDirectory) == [false, false, true])
         #expect(
-            found.nodes.map { Array($0.path.bytes) } == [Array("/\u{e9}".utf8), Array("/e\u{301}".utf8), Array("/empty".utf8)])
+            found.nodes.map { Array($0.path.bytes) } == [
+                Array("/\u{e9}".utf8), Array("/e\u{301}".utf8), Array("/empty".utf8),
+            ])
         #expect(found.nodes.first?.node.value == Array("<\u{e9}\n\u{1f600}>".utf8))
         let deep = String(repeating: #"{"Children":{"a":"#, count: 5000) + "{}" + String(repeating: "}}", count: 5000)
         #expect(try V2StoreSnapshot(Array(#"{"Root":\#(deep)}"#.utf8)).nodes.count == 5000)
         for text in [
-            "", "{", "{}", "[]", #"{"Root":{"Children":{"a":1}}}"#, #"{"Root":{"Value":"\u12"#, #"{"Root":{"Other":[}}"#,
+            "", "{", "{}", "[]", #"{"Root":{"Children":{"a":1}}}"#, #"{"Root":{"Value":"\u12"#,
+            #"{"Root":{"Other":[}}"#,
             #"{"Root":{}"#,
         ] {
             #expect(throws: StorageError.self) { try V2StoreSnapshot(Array(text.utf8)) }
@@ -100,7 +111,8 @@ struct EtcdFormatTests {
 
     @Test("An unpaired surrogate in a v2 snapshot becomes U+FFFD, and the escape after it is kept")
     func unpairedSurrogateKeepsNextEscape() throws {
-        let found = try V2StoreSnapshot(Array(#"{"Root":{"Children":{"a":{"Value":"\ud83d\u0041","Children":null}}}}"#.utf8))
+        let found = try V2StoreSnapshot(
+            Array(#"{"Root":{"Children":{"a":{"Value":"\ud83d\u0041","Children":null}}}}"#.utf8))
         #expect(found.nodes.first?.node.value == Array("\u{fffd}A".utf8))
     }
 
@@ -159,7 +171,8 @@ struct EtcdFormatTests {
             for revision in 1...Int64(count * 3) {
                 bytes += try snapshot.add(
                     KeyValue(
-                        key: [7], value: [UInt8](repeating: 1, count: 1200), created: 1, modified: revision, version: revision),
+                        key: [7], value: [UInt8](repeating: 1, count: 1200), created: 1, modified: revision,
+                        version: revision),
                     isDeletion: false)
             }
             let (end, beginning) = try snapshot.finish(leases: [(5, 60)], compacted: 1)

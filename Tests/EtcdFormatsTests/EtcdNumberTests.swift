@@ -16,10 +16,13 @@ struct EtcdNumberTests {
         return try read(bytes, rest: writer.finish(leases: [], compacted: 0))
     }
 
-    private func read(_ start: [UInt8], rest: (end: [UInt8], beginning: [UInt8])) throws -> (revision: Int64, keys: [KeyValue]) {
+    private func read(_ start: [UInt8], rest: (end: [UInt8], beginning: [UInt8])) throws -> (
+        revision: Int64, keys: [KeyValue]
+    ) {
         let path = FileManager.default.temporaryDirectory.path + "/etclite-snapshot-\(UUID().uuidString)"
         defer { try? FileManager.default.removeItem(atPath: path) }
-        try Data(rest.beginning + (start + rest.end).dropFirst(rest.beginning.count)).write(to: URL(fileURLWithPath: path))
+        try Data(rest.beginning + (start + rest.end).dropFirst(rest.beginning.count)).write(
+            to: URL(fileURLWithPath: path))
         var keys = try MVCCDatabase(path).keys()
         var found = [KeyValue]()
         while let key = try keys.next() { found.append(key) }

@@ -32,7 +32,8 @@ struct LiveBoltCopyTests {
         try write(100..<1500, to: path)
         while let more = try copy.next() { bytes += more }
         let (end, beginning) = copy.finish()
-        try Data(beginning + (bytes + end).dropFirst(beginning.count)).write(to: URL(fileURLWithPath: directory.path + "/copy"))
+        try Data(beginning + (bytes + end).dropFirst(beginning.count)).write(
+            to: URL(fileURLWithPath: directory.path + "/copy"))
         #expect(try keys(of: BoltFile(directory.path + "/copy")) == Array(0..<1500))
     }
 

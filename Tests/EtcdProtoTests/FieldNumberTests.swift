@@ -21,8 +21,12 @@ struct FieldNumberTests {
         #expect(
             event.watchID == 3 && event.events.count == 1 && event.events.first?.type == .delete
                 && event.events.first?.kv.key == Data([0x6b]))
-        let compare = try Etcdserverpb_Compare(serializedBytes: [0x08, 3, 0x10, 4, 0x1a, 1, 0x61, 0x40, 5, 0x82, 0x04, 1, 0x62])
-        #expect(compare.result == .notEqual && compare.target == .lease && compare.lease == 5 && compare.rangeEnd == Data([0x62]))
+        let compare = try Etcdserverpb_Compare(serializedBytes: [
+            0x08, 3, 0x10, 4, 0x1a, 1, 0x61, 0x40, 5, 0x82, 0x04, 1, 0x62,
+        ])
+        #expect(
+            compare.result == .notEqual && compare.target == .lease && compare.lease == 5
+                && compare.rangeEnd == Data([0x62]))
     }
 
     @Test("JSON has proto field names, 64-bit numbers as strings, base64 bytes and no zero values")
@@ -41,6 +45,7 @@ struct FieldNumberTests {
         options.preserveProtoFieldNames = true
         #expect(
             try response.jsonString(options: options)
-                == #"{"header":{"cluster_id":"9","raft_term":"2"},"kvs":[{"key":"YQ==","create_revision":"4"}],"count":"1"}"#)
+                == #"{"header":{"cluster_id":"9","raft_term":"2"},"kvs":[{"key":"YQ==","create_revision":"4"}],"count":"1"}"#
+        )
     }
 }

@@ -3,8 +3,8 @@ import FuzzTargets
 import TestSupport
 import Testing
 
-/// Replays the inputs of `tools/fuzz` without the sanitizer. A regression crashes the process; `fuzzer replay` then names the
-/// input.
+/// Replays the inputs of `tools/fuzz` without the sanitizer. A regression crashes the process; `fuzzer replay` then
+/// names the input.
 @Suite("Fuzz corpus")
 struct CorpusTests {
     @Test("Each seed is a valid input", arguments: FuzzTarget.all)
@@ -44,7 +44,9 @@ struct CorpusTests {
     /// Random mutations would hardly ever produce these.
     @Test(
         "No route crashes the process for an extreme number in its request",
-        arguments: ["0." + String(repeating: "0", count: 130) + "1e148", "\(Int64.max)", "\(Int64.min)", "\(UInt64.max)"])
+        arguments: [
+            "0." + String(repeating: "0", count: 130) + "1e148", "\(Int64.max)", "\(Int64.min)", "\(UInt64.max)",
+        ])
     func routesSurviveExtremeNumbers(number: String) throws {
         let target = try #require(FuzzTarget.all.first { $0.name == "routes" })
         for seed in try target.seeds() {

@@ -13,8 +13,9 @@ import V2Store
 extension FuzzTarget {
     /// Input: records that each change a valid backup, which is then restored and checked.
     ///
-    /// A record is a kind, two bytes that select a position, and data. Kind 0 overwrites bytes of the file. The other kinds change
-    /// a cell or delete a row through SQLite, as an attacker would: such a file has correct page checksums.
+    /// A record is a kind, two bytes that select a position, and data. Kind 0 overwrites bytes of the file. The other
+    /// kinds change a cell or delete a row through SQLite, as an attacker would: such a file has correct page
+    /// checksums.
     static let backup = FuzzTarget(name: "backup") {
         // The cell edits select a row that does not exist, so each seed leaves the backup valid.
         [[0, 0, 0] + bytes("SQLite format 3"), [2, 5, 200] + bytes("text"), [1, 5, 200, 1], [3, 5, 200]]
@@ -54,7 +55,9 @@ extension FuzzTarget {
 
 /// Returns the findings of `check` in the restored directory, or nil if `restore` rejects the source.
 func restoreAndCheck(_ source: String, into directory: String) throws -> [Finding]? {
-    guard (try? Restore(name: nil, peerURLs: nil, token: "fuzz").run(source, into: directory)) != nil else { return nil }
+    guard (try? Restore(name: nil, peerURLs: nil, token: "fuzz").run(source, into: directory)) != nil else {
+        return nil
+    }
     return try Check.run(directory).findings
 }
 
@@ -124,7 +127,8 @@ struct EditableDatabase: Sendable {
         try handle.close()
     }
 
-    /// Kind 1 sets a cell to an integer, 2 to text or a blob, and 3 deletes the row. A row that does not exist is left alone.
+    /// Kind 1 sets a cell to an integer, 2 to text or a blob, and 3 deletes the row. A row that does not exist is left
+    /// alone.
     private func changeCells(_ edits: [[UInt8]], of path: String) throws {
         let connection = try Connection(path, as: .scratch)
         defer { connection.close() }

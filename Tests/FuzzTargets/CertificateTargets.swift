@@ -31,12 +31,14 @@ extension FuzzTarget {
     }
 }
 
-/// A chain with name constraints and each kind of name, and a revocation list of each of its CAs, made once for each process.
+/// A chain with name constraints and each kind of name, and a revocation list of each of its CAs, made once for each
+/// process.
 private let sample = Result {
     try withScratchDirectory { path -> (chain: [[UInt8]], roots: TrustRoots, lists: [String]) in
         func der(_ tag: UInt8, _ content: [UInt8]) -> [UInt8] { [tag, UInt8(content.count)] + content }
         let root = try TestAuthority()
-        let intermediate = try TestAuthority("Intermediate", parent: root, excludedDomains: ["bad.test", ".other.test"])
+        let intermediate = try TestAuthority(
+            "Intermediate", parent: root, excludedDomains: ["bad.test", ".other.test"])
         let names = [
             der(0x81, bytes("a@b.test")), der(0x82, bytes("*.b.test")), der(0x86, bytes("x://b.test:1/p")),
             der(0x87, [1, 2, 3, 4]),

@@ -7,7 +7,8 @@ extension FuzzTarget {
         name: "changes",
         seeds: {
             let change = KeyChange(
-                space: .v2, key: bytes("/k"), index: 1, revision: 2, time: 3, user: bytes("root"), client: [], action: .set,
+                space: .v2, key: bytes("/k"), index: 1, revision: 2, time: 3, user: bytes("root"), client: [],
+                action: .set,
                 before: nil, after: KeyState(value: bytes("v"), created: 2, modified: 2, expiration: 4))
             return [PackedChanges.encode([change, change])]
         },

@@ -49,13 +49,14 @@ private func readLog(_ path: String, after index: UInt64) throws {
 
 /// A data directory of etcd made from an input, with the checksums that a fuzzer could not guess.
 ///
-/// Record 0 is the bbolt file, in which a zero byte followed by `n` stands for `n + 1` zeros. Record 1 is the JSON of the v2
-/// store in a snapshot at index 1. Each further record is one byte and data for the WAL: the byte is the type of a WAL record,
-/// or zero for data that is appended without framing.
+/// Record 0 is the bbolt file, in which a zero byte followed by `n` stands for `n + 1` zeros. Record 1 is the JSON of
+/// the v2 store in a snapshot at index 1. Each further record is one byte and data for the WAL: the byte is the type of
+/// a WAL record, or zero for data that is appended without framing.
 enum EtcdDirectory {
     static func write(_ input: [UInt8], to path: String) throws {
         for subdirectory in ["snap", "wal"] {
-            try FileManager.default.createDirectory(atPath: "\(path)/member/\(subdirectory)", withIntermediateDirectories: true)
+            try FileManager.default.createDirectory(
+                atPath: "\(path)/member/\(subdirectory)", withIntermediateDirectories: true)
         }
         let records = Records.split(input)
         let files = [
@@ -73,7 +74,9 @@ enum EtcdDirectory {
         while let byte = rest.next() { file += repeatElement(byte, count: byte == 0 ? Int(rest.next() ?? 0) + 1 : 1) }
         // The FNV-1a checksums of both meta pages.
         for start in [16, 4096 + 16] where start + 64 <= file.count {
-            let sum = file[start..<start + 56].reduce(0xcbf2_9ce4_8422_2325 as UInt64) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
+            let sum = file[start..<start + 56].reduce(0xcbf2_9ce4_8422_2325 as UInt64) {
+                ($0 ^ UInt64($1)) &* 0x100_0000_01b3
+            }
             file.replaceSubrange(start + 56..<start + 64, with: sum.inLittleEndian)
         }
         return file
@@ -143,7 +146,8 @@ enum EtcdDirectory {
         change.nodeID = 1
         change.context = Data(#"{"id":1,"peerURLs":["http://a:2380"],"name":"a"}"#.utf8)
         let bodies =
-            try [change.serializedData()] + requests.map { try Etcdfiles_InternalRaftRequest(jsonString: $0).serializedData() }
+            try [change.serializedData()]
+            + requests.map { try Etcdfiles_InternalRaftRequest(jsonString: $0).serializedData() }
         let entries: [[UInt8]] = try bodies.enumerated().map { position, body in
             var entry = Etcdfiles_Entry()
             entry.type = position == 0 ? .confChange : .normal

@@ -11,7 +11,9 @@ struct ExampleCall: Sendable {
     let json: String
     private let type: any (SwiftProtobuf.Message & Sendable).Type
 
-    private init(_ method: String, _ path: String?, _ type: any (SwiftProtobuf.Message & Sendable).Type, _ json: String = "{}") {
+    private init(
+        _ method: String, _ path: String?, _ type: any (SwiftProtobuf.Message & Sendable).Type, _ json: String = "{}"
+    ) {
         self.method = method.contains(".") ? "/" + method : "/etcdserverpb." + method
         self.path = path
         self.type = type
@@ -23,9 +25,14 @@ struct ExampleCall: Sendable {
     static let all: [ExampleCall] = [
         .init(
             "KV/Range", "kv/range", Etcdserverpb_RangeRequest.self,
-            #"{"key":"YQ==","range_end":"AA==","limit":2,"revision":4,"sort_order":2,"sort_target":1,"min_mod_revision":1}"#),
-        .init("KV/Put", "kv/put", Etcdserverpb_PutRequest.self, #"{"key":"YQ==","value":"dg==","lease":"7","prev_kv":true}"#),
-        .init("KV/DeleteRange", "kv/deleterange", Etcdserverpb_DeleteRangeRequest.self, #"{"key":"YQ==","range_end":"Yw=="}"#),
+            #"{"key":"YQ==","range_end":"AA==","limit":2,"revision":4,"sort_order":2,"sort_target":1,"min_mod_revision":1}"#
+        ),
+        .init(
+            "KV/Put", "kv/put", Etcdserverpb_PutRequest.self,
+            #"{"key":"YQ==","value":"dg==","lease":"7","prev_kv":true}"#),
+        .init(
+            "KV/DeleteRange", "kv/deleterange", Etcdserverpb_DeleteRangeRequest.self,
+            #"{"key":"YQ==","range_end":"Yw=="}"#),
         .init(
             "KV/Txn", "kv/txn", Etcdserverpb_TxnRequest.self,
             #"{"compare":[{"key":"YQ==","target":2,"result":1,"mod_revision":1},{"key":"Yg==","target":"VALUE","value":"dg=="}],"#
@@ -39,10 +46,13 @@ struct ExampleCall: Sendable {
                 + #""fragment":true,"progress_notify":true}}"#),
         .init("Lease/LeaseGrant", "lease/grant", Etcdserverpb_LeaseGrantRequest.self, #"{"TTL":60,"ID":8}"#),
         .init("Lease/LeaseRevoke", "lease/revoke", Etcdserverpb_LeaseRevokeRequest.self, #"{"ID":7}"#),
-        .init("Lease/LeaseTimeToLive", "lease/timetolive", Etcdserverpb_LeaseTimeToLiveRequest.self, #"{"ID":7,"keys":true}"#),
+        .init(
+            "Lease/LeaseTimeToLive", "lease/timetolive", Etcdserverpb_LeaseTimeToLiveRequest.self,
+            #"{"ID":7,"keys":true}"#),
         .init("Lease/LeaseLeases", "lease/leases", Etcdserverpb_LeaseLeasesRequest.self),
         .init("Lease/LeaseKeepAlive", "lease/keepalive", Etcdserverpb_LeaseKeepAliveRequest.self, #"{"ID":7}"#),
-        .init("Cluster/MemberList", "cluster/member/list", Etcdserverpb_MemberListRequest.self, #"{"linearizable":true}"#),
+        .init(
+            "Cluster/MemberList", "cluster/member/list", Etcdserverpb_MemberListRequest.self, #"{"linearizable":true}"#),
         .init(
             "Cluster/MemberAdd", "cluster/member/add", Etcdserverpb_MemberAddRequest.self,
             #"{"peerURLs":["http://[::1]:2380"],"isLearner":true}"#),
@@ -50,15 +60,20 @@ struct ExampleCall: Sendable {
         .init(
             "Cluster/MemberUpdate", "cluster/member/update", Etcdserverpb_MemberUpdateRequest.self,
             #"{"ID":7919,"peerURLs":["https://b:1"]}"#),
-        .init("Cluster/MemberPromote", "cluster/member/promote", Etcdserverpb_MemberPromoteRequest.self, #"{"ID":7919}"#),
+        .init(
+            "Cluster/MemberPromote", "cluster/member/promote", Etcdserverpb_MemberPromoteRequest.self, #"{"ID":7919}"#),
         .init("Maintenance/Status", "maintenance/status", Etcdserverpb_StatusRequest.self),
-        .init("Maintenance/Alarm", "maintenance/alarm", Etcdserverpb_AlarmRequest.self, #"{"action":2,"memberID":1,"alarm":1}"#),
+        .init(
+            "Maintenance/Alarm", "maintenance/alarm", Etcdserverpb_AlarmRequest.self,
+            #"{"action":2,"memberID":1,"alarm":1}"#),
         .init("Maintenance/Defragment", "maintenance/defragment", Etcdserverpb_DefragmentRequest.self),
         .init("Maintenance/Hash", "maintenance/hash", Etcdserverpb_HashRequest.self),
         .init("Maintenance/HashKV", "maintenance/hashkv", Etcdserverpb_HashKVRequest.self, #"{"revision":2}"#),
         .init(
-            "Maintenance/MoveLeader", "maintenance/transfer-leadership", Etcdserverpb_MoveLeaderRequest.self, #"{"targetID":1}"#),
-        .init("Maintenance/Downgrade", "maintenance/downgrade", Etcdserverpb_DowngradeRequest.self, #"{"version":"3.4"}"#),
+            "Maintenance/MoveLeader", "maintenance/transfer-leadership", Etcdserverpb_MoveLeaderRequest.self,
+            #"{"targetID":1}"#),
+        .init(
+            "Maintenance/Downgrade", "maintenance/downgrade", Etcdserverpb_DowngradeRequest.self, #"{"version":"3.4"}"#),
         .init("Maintenance/Snapshot", "maintenance/snapshot", Etcdserverpb_SnapshotRequest.self),
         .init("v3lockpb.Lock/Lock", "lock/lock", V3lockpb_LockRequest.self, #"{"name":"bA==","lease":7}"#),
         .init("v3lockpb.Lock/Unlock", "lock/unlock", V3lockpb_UnlockRequest.self, #"{"key":"bC83"}"#),
@@ -69,7 +84,8 @@ struct ExampleCall: Sendable {
             "v3electionpb.Election/Proclaim", "election/proclaim", V3electionpb_ProclaimRequest.self,
             #"{"leader":{"name":"ZQ==","key":"ZS83","rev":6,"lease":7},"value":"dw=="}"#),
         .init("v3electionpb.Election/Leader", "election/leader", V3electionpb_LeaderRequest.self, #"{"name":"ZQ=="}"#),
-        .init("v3electionpb.Election/Observe", "election/observe", V3electionpb_LeaderRequest.self, #"{"name":"ZQ=="}"#),
+        .init(
+            "v3electionpb.Election/Observe", "election/observe", V3electionpb_LeaderRequest.self, #"{"name":"ZQ=="}"#),
         .init(
             "v3electionpb.Election/Resign", "election/resign", V3electionpb_ResignRequest.self,
             #"{"leader":{"name":"ZQ==","key":"ZS83","rev":6,"lease":7}}"#),
@@ -86,11 +102,14 @@ struct ExampleCall: Sendable {
         .init("Auth/AuthStatus", "auth/status", Etcdserverpb_AuthStatusRequest.self),
         .init("Auth/AuthDisable", "auth/disable", Etcdserverpb_AuthDisableRequest.self),
         .init(
-            "Auth/Authenticate", "auth/authenticate", Etcdserverpb_AuthenticateRequest.self, #"{"name":"root","password":"p"}"#),
+            "Auth/Authenticate", "auth/authenticate", Etcdserverpb_AuthenticateRequest.self,
+            #"{"name":"root","password":"p"}"#),
         .init("Auth/UserGet", "auth/user/get", Etcdserverpb_AuthUserGetRequest.self, #"{"name":"root"}"#),
         .init("Auth/UserList", "auth/user/list", Etcdserverpb_AuthUserListRequest.self),
         .init("Auth/UserDelete", "auth/user/delete", Etcdserverpb_AuthUserDeleteRequest.self, #"{"name":"root"}"#),
-        .init("Auth/UserChangePassword", "auth/user/changepw", Etcdserverpb_AuthUserChangePasswordRequest.self, #"{"name":"u"}"#),
+        .init(
+            "Auth/UserChangePassword", "auth/user/changepw", Etcdserverpb_AuthUserChangePasswordRequest.self,
+            #"{"name":"u"}"#),
         .init(
             "Auth/UserRevokeRole", "auth/user/revoke", Etcdserverpb_AuthUserRevokeRoleRequest.self,
             #"{"name":"root","role":"root"}"#),
@@ -105,8 +124,8 @@ struct ExampleCall: Sendable {
             #"{"role":"root","key":"YQ==","range_end":"Yw=="}"#),
     ]
 
-    /// Sequences of positions in `all`: each call preceded by the calls that create what it refers to. The first call of each
-    /// succeeds.
+    /// Sequences of positions in `all`: each call preceded by the calls that create what it refers to. The first call
+    /// of each succeeds.
     static var sequences: [[Int]] {
         func positions(_ paths: String...) -> [Int] { paths.compactMap { path in all.firstIndex { $0.path == path } } }
         return all.indices.map { position in

@@ -2,8 +2,9 @@ import Foundation
 
 /// One parser of untrusted bytes, as a function that libFuzzer and the tests can call.
 ///
-/// A finding crashes the process, by a trap in the code under test or by a `precondition` of the target. `tools/fuzz` runs the
-/// targets, and `FuzzCorpusTests` replays their seeds and the saved corpus. Changing an input format invalidates that corpus.
+/// A finding crashes the process, by a trap in the code under test or by a `precondition` of the target. `tools/fuzz`
+/// runs the targets, and `FuzzCorpusTests` replays their seeds and the saved corpus. Changing an input format
+/// invalidates that corpus.
 package struct FuzzTarget: Sendable, CustomStringConvertible {
     package let name: String
     /// Valid inputs. A test checks that each is accepted, so a target cannot silently stop reaching its parser.
@@ -14,7 +15,8 @@ package struct FuzzTarget: Sendable, CustomStringConvertible {
     package var description: String { name }
 
     package static let all: [FuzzTarget] = [
-        .http1, .http2, .protobuf, .transaction, .json, .webSocket, .peerFrames, .peerMessages, .backup, .segment, .etcdFiles,
+        .http1, .http2, .protobuf, .transaction, .json, .webSocket, .peerFrames, .peerMessages, .backup, .segment,
+        .etcdFiles,
         .etcdImport, .routes, .certificate, .revocationList, .salvage, .kubernetes, .http2Client, .changes,
     ]
 }
@@ -35,7 +37,8 @@ func withScratchDirectory<Value>(_ body: (String) throws -> Value) throws -> Val
     let path = FileManager.default.temporaryDirectory.path + "/etclite-fuzz-\(UUID())"
     try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: false)
     let result = Result { try body(path) }
-    // A snapshot receiver may still create, rename and remove its file on another thread, and each step can fail one attempt.
+    // A snapshot receiver may still create, rename and remove its file on another thread, and each step can fail one
+    // attempt.
     let isRemoved = (0..<3).contains { _ in (try? FileManager.default.removeItem(atPath: path)) != nil }
     if !isRemoved { try FileManager.default.removeItem(atPath: path) }
     return try result.get()

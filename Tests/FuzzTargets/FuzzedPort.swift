@@ -27,17 +27,20 @@ final class FuzzedPort {
     init(_ listener: Listener, cleanUp: @escaping () -> Void) {
         self.listener = listener
         self.cleanUp = cleanUp
-     }
+    }
 
     /// Sends each chunk after the server has read the previous one, and returns everything that the server sent.
     ///
     /// - Parameter awaitsResponse: Delays the half-close, which some routes take for a disconnect.
-    static func exchange(_ chunks: [[UInt8]], awaitsResponse: Bool = false, with make: @escaping Make) throws -> [UInt8] {
+    static func exchange(_ chunks: [[UInt8]], awaitsResponse: Bool = false, with make: @escaping Make) throws -> [UInt8]
+    {
         try withScratchDirectory { directory in
             let path = directory + "/socket"
             let port = try loop.submit { NIOLoopBound(try make(loop, directory), eventLoop: loop) }.wait()
             let received = Result {
-                _ = try loop.flatSubmit { port.value.listener?.bind(.unix(path: path)) ?? loop.makeSucceededFuture(nil) }.wait()
+                _ = try loop.flatSubmit {
+                    port.value.listener?.bind(.unix(path: path)) ?? loop.makeSucceededFuture(nil)
+                }.wait()
                 return try sendAndReceive(chunks, to: path, awaitsResponse: awaitsResponse)
             }
             try loop.submit { port.value.close() }.wait()
@@ -56,13 +59,17 @@ final class FuzzedPort {
     private static func sendAndReceive(_ chunks: [[UInt8]], to path: String, awaitsResponse: Bool) throws -> [UInt8] {
         let descriptor = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0)
         defer { Glibc.close(descriptor) }
-        guard try SocketAddress(unixDomainSocketPath: path).withSockAddr({ connect(descriptor, $0, socklen_t($1)) }) == 0 else {
+        guard
+            try SocketAddress(unixDomainSocketPath: path).withSockAddr({ connect(descriptor, $0, socklen_t($1)) }) == 0
+        else {
             throw IOError(errnoCode: errno, reason: "connect to \(path)")
         }
         var received: [UInt8] = []
         for chunk in chunks where !chunk.isEmpty {
             // The server may have closed the connection; then the rest is not needed.
-            guard send(descriptor, chunk, chunk.count, Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT)) == chunk.count else { break }
+            guard send(descriptor, chunk, chunk.count, Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT)) == chunk.count else {
+                break
+            }
             try receive(descriptor, into: &received) { unreadBytes(descriptor) == 0 && !(awaitsResponse && $0.isEmpty) }
             try loop.submit {}.wait()
         }
@@ -72,7 +79,9 @@ final class FuzzedPort {
     }
 
     /// Reads until `isDone` holds, the server closes the connection, or the server stays idle.
-    private static func receive(_ descriptor: Int32, into received: inout [UInt8], until isDone: ([UInt8]) -> Bool) throws {
+    private static func receive(_ descriptor: Int32, into received: inout [UInt8], until isDone: ([UInt8]) -> Bool)
+        throws
+    {
         var buffer = [UInt8](repeating: 0, count: 16 << 10)
         var idleTicks = 0
         while idleTicks < maxIdleTicks {

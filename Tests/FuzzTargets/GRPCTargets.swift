@@ -5,7 +5,8 @@ import NIOEmbedded
 
 /// The targets that speak HTTP/2.
 extension FuzzTarget {
-    /// Input: the bytes of a connection after the preface. Covers frames, HPACK, flow control, gRPC framing and plain requests.
+    /// Input: the bytes of a connection after the preface. Covers frames, HPACK, flow control, gRPC framing and plain
+    /// requests.
     static let http2 = FuzzTarget(name: "http2") {
         try HTTP2.seeds()
     } run: { input in
@@ -22,7 +23,8 @@ extension FuzzTarget {
         defer { channel.embeddedEventLoop.run() }
         defer { channel.pipeline.fireChannelInactive() }
         for record in Records.split(input) {
-            let call = GRPCClientCall(url, [:], [Array(repeating: 1, count: 100)], halfCloses: true, maxMessageBytes: 1000)
+            let call = GRPCClientCall(
+                url, [:], [Array(repeating: 1, count: 100)], halfCloses: true, maxMessageBytes: 1000)
             var isSuccess: Bool?
             func read() {
                 call.nextMessages(on: channel.eventLoop).assumeIsolated().whenComplete { result in
@@ -48,8 +50,9 @@ extension FuzzTarget {
         return true
     }
 
-    /// Input: records of one byte that selects a method, and a message. Records for the same method in a row, with the high bit
-    /// of that byte set, continue the stream. Covers decoding, validation, the entry codec and the in-memory store.
+    /// Input: records of one byte that selects a method, and a message. Records for the same method in a row, with the
+    /// high bit of that byte set, continue the stream. Covers decoding, validation, the entry codec and the in-memory
+    /// store.
     static let protobuf = FuzzTarget(name: "protobuf") {
         let calls = ExampleCall.all
         let sequences = try ExampleCall.sequences.map { try $0.map { try [UInt8($0)] + calls[$0].protobuf() } }
@@ -117,7 +120,8 @@ private enum HTTP2 {
             frame(6, 0, 0, bytes("12345678")), frame(7, 0, 0, [0, 0, 0, 3, 0, 0, 0, 0]), frame(1, 5, 3, [0x88, 0xbe]),
         ]
         let padded = [
-            frame(4, 0, 0, [0, 1, 0, 0, 0, 0, 0, 4, 0, 0, 0, 16]), frame(8, 0, 1, [0, 0, 1, 0]), frame(8, 0, 0, [0, 0, 1, 0]),
+            frame(4, 0, 0, [0, 1, 0, 0, 0, 0, 0, 4, 0, 0, 0, 16]), frame(8, 0, 1, [0, 0, 1, 0]),
+            frame(8, 0, 0, [0, 0, 1, 0]),
             frame(1, 0x28, 1, [1, 0, 0, 0, 0, 16, 0]), frame(9, 4, 1, [0x88]), frame(0, 8, 1, [1] + reply + [0]),
             frame(1, 5, 1, trailers), frame(3, 0, 1, [0, 0, 0, 0]),
         ]
@@ -132,19 +136,28 @@ private enum HTTP2 {
         let plain = head(range.method)
         // The Huffman-coded authority of RFC 7541 §C.4.1.
         let authority: [UInt8] = [0x41, 0x8c, 0xf1, 0xe3, 0xc2, 0xe5, 0xf2, 0x3a, 0x6b, 0xa0, 0xab, 0x90, 0xf4, 0xff]
-        let metadata = field("grpc-timeout", "600S") + field("token", "") + field("hasleader", "true") + field("te", "trailers")
+        let metadata =
+            field("grpc-timeout", "600S") + field("token", "") + field("hasleader", "true") + field("te", "trailers")
         let tableSize: [UInt8] = [0x3f, 0xe1, 0x1f]
         let settings = frame(4, 0, 0, [0, 1, 0, 0, 16, 0, 0, 4, 0, 0, 0, 16, 0, 5, 0, 0, 64, 0])
         let connections: [[[UInt8]]] = [
-            [frame(1, 4, 1, plain), frame(0, 1, 1, request), frame(1, 4, 3, [0x83, 0x86, 0xbf, 0xbe]), frame(0, 1, 3, request)],
-            [frame(1, 0, 1, tableSize + authority), frame(9, 4, 1, plain + metadata), frame(0, 9, 1, [2] + request + [0, 0])],
+            [
+                frame(1, 4, 1, plain), frame(0, 1, 1, request), frame(1, 4, 3, [0x83, 0x86, 0xbf, 0xbe]),
+                frame(0, 1, 3, request),
+            ],
+            [
+                frame(1, 0, 1, tableSize + authority), frame(9, 4, 1, plain + metadata),
+                frame(0, 9, 1, [2] + request + [0, 0]),
+            ],
             [
                 frame(1, 0x2c, 1, [1, 0, 0, 0, 0, 16] + plain + [0]), frame(0, 0, 1, Array(request[..<3])),
-                frame(0, 1, 1, Array(request[3...])), frame(6, 0, 0, bytes("12345678")), frame(2, 0, 5, [0, 0, 0, 1, 8]),
+                frame(0, 1, 1, Array(request[3...])), frame(6, 0, 0, bytes("12345678")),
+                frame(2, 0, 5, [0, 0, 0, 1, 8]),
             ],
             [
                 frame(4, 1, 0, []), frame(1, 4, 1, head(watch.method)), frame(0, 0, 1, message(try watch.protobuf())),
-                frame(8, 0, 1, [0, 0, 1, 0]), frame(8, 0, 0, [0, 1, 0, 0]), frame(1, 4, 3, plain), frame(3, 0, 3, [0, 0, 0, 8]),
+                frame(8, 0, 1, [0, 0, 1, 0]), frame(8, 0, 0, [0, 1, 0, 0]), frame(1, 4, 3, plain),
+                frame(3, 0, 3, [0, 0, 0, 8]),
             ],
             [
                 frame(1, 5, 1, [0x82, 0x86] + authority + field(":path", "/version")),

@@ -3,9 +3,11 @@ import ClientAPI
 /// The targets that speak HTTP/1.1 to the client port.
 extension FuzzTarget {
     /// Input: the bytes of a connection. Covers heads, chunked bodies, paths, v2 queries and forms, and credentials.
-    static let http1 = FuzzTarget(name: "http1", seeds: { HTTP1.seeds.map(bytes) }, run: { try HTTP1.isAccepted($0.splitInTwo) })
+    static let http1 = FuzzTarget(
+        name: "http1", seeds: { HTTP1.seeds.map(bytes) }, run: { try HTTP1.isAccepted($0.splitInTwo) })
 
-    /// Input: records of one byte that selects a route, and a request body. Covers the v3 gateway and the JSON of the v2 API.
+    /// Input: records of one byte that selects a route, and a request body. Covers the v3 gateway and the JSON of the
+    /// v2 API.
     static let json = FuzzTarget(name: "json") {
         let v3 = ExampleCall.sequences.filter { $0.allSatisfy { ExampleCall.all[$0].path != nil } }.map { sequence in
             sequence.map { [UInt8(HTTP1.v2Bodies.count + $0)] + bytes(ExampleCall.all[$0].json) }
@@ -17,11 +19,13 @@ extension FuzzTarget {
         return try HTTP1.isAccepted(
             Records.split(input).map { record in
                 let route = routes[Int(record.first ?? 0) % routes.count]
-                return bytes(HTTP1.head(route, "application/json", length: record.dropFirst().count)) + record.dropFirst()
+                return bytes(HTTP1.head(route, "application/json", length: record.dropFirst().count))
+                    + record.dropFirst()
             })
     }
 
-    /// Input: one byte that selects a row of `RouteTable`, and three records: the method, the rest of the target, and the body.
+    /// Input: one byte that selects a row of `RouteTable`, and three records: the method, the rest of the target, and
+    /// the body.
     static let routes = FuzzTarget(name: "routes") {
         RouteTable.rows.enumerated().flatMap { number, row in
             HTTP1.examples(for: row).map { [UInt8(number)] + Records.join([$0.method, $0.rest, $0.body].map(bytes)) }
@@ -30,7 +34,9 @@ extension FuzzTarget {
         let row = RouteTable.rows[Int(input.first ?? 0) % RouteTable.rows.count]
         let records = Records.split(Array(input.dropFirst())) + [[], []]
         let type = records[2].first == UInt8(ascii: "{") ? "application/json" : "application/x-www-form-urlencoded"
-        let head = [records[0], bytes(" "), row.path, records[1], bytes(HTTP1.head("", type, length: records[2].count))]
+        let head = [
+            records[0], bytes(" "), row.path, records[1], bytes(HTTP1.head("", type, length: records[2].count)),
+        ]
         return try HTTP1.isAccepted([Array(head.joined()) + records[2]], awaitsResponse: true)
     }
 
@@ -38,7 +44,10 @@ extension FuzzTarget {
     static let webSocket = FuzzTarget(name: "websocket") {
         let watch = #"{"create_request":{"key":"YQ==","range_end":"AA==","start_revision":2,"watch_id":1}}"#
         let frames: [[[UInt8]]] = [
-            [[0], HTTP1.frame(0x81, watch), HTTP1.frame(0x81, #"{"progress_request":{}}{"cancel_request":{"watch_id":1}}"#)],
+            [
+                [0], HTTP1.frame(0x81, watch),
+                HTTP1.frame(0x81, #"{"progress_request":{}}{"cancel_request":{"watch_id":1}}"#),
+            ],
             [[0], HTTP1.frame(0x82, watch + watch), HTTP1.frame(0x8a, "pong"), HTTP1.frame(0x88, "")],
             [[1], HTTP1.frame(0x01, #"{"ID""#), HTTP1.frame(0x89, "ping"), HTTP1.frame(0x80, ":7}")],
             [[2], HTTP1.frame(0x81, #"{"name":"ZQ=="}"#)],
@@ -75,7 +84,10 @@ private enum HTTP1 {
     }
 
     static let v2Bodies: [(route: String, body: String)] = [
-        ("PUT /v2/auth/roles/r", #"{"role":"r","permissions":{"kv":{"read":["/a*","\u00e4\ud83d\ude00"],"write":null}}}"#),
+        (
+            "PUT /v2/auth/roles/r",
+            #"{"role":"r","permissions":{"kv":{"read":["/a*","\u00e4\ud83d\ude00"],"write":null}}}"#
+        ),
         ("PUT /v2/auth/roles/r", #"{"role":"r","grant":{"kv":{"write":["/b"]}},"revoke":{"kv":{"read":["/a*"]}}}"#),
         ("PUT /v2/auth/users/u", #"{"user":"u","roles":["r"],"grant":[],"revoke":null,"other":[-1.5e3,true,{}]}"#),
         ("POST /v2/members", #"{"peerURLs":["http://10.0.0.1:2380","unix://a:1"]}"#),
@@ -127,9 +139,11 @@ private enum HTTP1 {
         "PUT /v2/keys/c HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n3;a=b\r\nval\r\n4\r\nue=1\r\n0\r\nA: b\r\n\r\n",
         "PUT /v2/keys/c?value=1 HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\nab",
         "HEAD http://x/v2/keys/a HTTP/1.0\r\nConnection: keep-alive\r\n\r\nOPTIONS * HTTP/1.1\r\nHost: x\r\n\r\n",
-        get("/version") + get("/health?serializable=true&exclude=NOSPACE") + get("/readyz?verbose") + get("/a/../v2//keys"),
+        get("/version") + get("/health?serializable=true&exclude=NOSPACE") + get("/readyz?verbose")
+            + get("/a/../v2//keys"),
         get("/v2/members") + get("/v2/machines") + get("/v2/stats/self") + get("/v2/stats/store") + get("/debug/vars"),
-        get("/v2/auth/enable") + get("/v2/auth/users", "Authorization: Basic cm9vdDpw\r\n") + get("/v2/auth/roles/root"),
+        get("/v2/auth/enable") + get("/v2/auth/users", "Authorization: Basic cm9vdDpw\r\n")
+            + get("/v2/auth/roles/root"),
         upgrade("watch"),
         ["auth/user/add", "auth/role/add", "auth/user/grant", "auth/enable"].map(post).joined()
             + "POST /v3/auth/user/list HTTP/1.1\r\nHost: x\r\nGrpc-Metadata-Hasleader: true\r\n"

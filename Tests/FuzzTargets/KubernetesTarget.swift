@@ -5,9 +5,11 @@ import OperatorText
 import Presentation
 
 extension FuzzTarget {
-    /// Input: records that are each tried as a key and as a stored value. Each object is compared with the one before it.
+    /// Input: records that are each tried as a key and as a stored value. Each object is compared with the one before
+    /// it.
     ///
-    /// A record `APIVERSION KIND BODY` is also wrapped as a protobuf object, so that mutations need not keep its lengths right.
+    /// A record `APIVERSION KIND BODY` is also wrapped as a protobuf object, so that mutations need not keep its
+    /// lengths right.
     static let kubernetes = FuzzTarget(name: "kubernetes") {
         let metadata = protobufField(1, protobufField(1, bytes("web")) + protobufField(8, [0x08, 60]))
         let entry = protobufField(1, bytes("a")) + protobufField(2, bytes("one\ntwo"))
@@ -45,9 +47,11 @@ private func revertPreview(from old: [UInt8], to new: [UInt8]) -> [String] {
     var log = EditLog(selection: DeletionSelection())
     log.add(
         KeyChange(
-            space: .v3, key: bytes("/registry/configmaps/shop/web"), index: 2, revision: 2, time: 0, user: nil, client: [],
+            space: .v3, key: bytes("/registry/configmaps/shop/web"), index: 2, revision: 2, time: 0, user: nil,
+            client: [],
             action: .put,
-            before: KeyState(value: old, created: 1, modified: 1), after: KeyState(value: new, created: 1, modified: 2)))
+            before: KeyState(value: old, created: 1, modified: 1), after: KeyState(value: new, created: 1, modified: 2))
+    )
     guard let edit = log.edited.first.flatMap({ ObjectEdit($0) }) else { return [] }
     if let patches = try? edit.patches(for: new) { _ = ReferenceCheck().objects(neededBy: patches, of: edit.key) }
     _ = log.rollback(of: edit)
@@ -62,6 +66,8 @@ private func wrapObject(_ record: [UInt8]) -> [UInt8] {
 }
 
 private func protobufField(_ number: Int, _ body: [UInt8]) -> [UInt8] {
-    func varint(_ value: Int) -> [UInt8] { value < 0x80 ? [UInt8(value)] : [UInt8(value & 0x7f | 0x80)] + varint(value >> 7) }
+    func varint(_ value: Int) -> [UInt8] {
+        value < 0x80 ? [UInt8(value)] : [UInt8(value & 0x7f | 0x80)] + varint(value >> 7)
+    }
     return varint(number << 3 | 2) + varint(body.count) + body
 }

@@ -12,8 +12,8 @@ import V2Store
 
 /// The targets for the peer protocol. They stop short of the Raft core, which trusts its peers.
 extension FuzzTarget {
-    /// Input: records that are sent to the peer port as frames with a correct length and checksum. A record that begins with
-    /// zero is sent without them. Covers framing, the handshake, message parts and the snapshot transfer.
+    /// Input: records that are sent to the peer port as frames with a correct length and checksum. A record that begins
+    /// with zero is sent without them. Covers framing, the handshake, message parts and the snapshot transfer.
     static let peerFrames = FuzzTarget(name: "peer-frames") {
         PeerSeeds.connections.map(Records.join)
     } run: { input in
@@ -24,14 +24,16 @@ extension FuzzTarget {
                 _ = try? HTTPURL(parsing: String(decoding: body.dropFirst(3), as: UTF8.self))
                 body = body.map { $0 == UInt8(ascii: ":") ? UInt8(ascii: "_") : $0 }
             }
-            stream += body.first == 0 ? Array(body.dropFirst()) : UInt32(body.count).inLittleEndian + checksum(body) + body
+            stream +=
+                body.first == 0 ? Array(body.dropFirst()) : UInt32(body.count).inLittleEndian + checksum(body) + body
         }
         let reply = try FuzzedPort.exchange(stream.splitInTwo, with: FuzzedPort.peer)
         // Accepted if the reply is a handshake response without a rejection.
         return reply.dropFirst(8).starts(with: [2, 0])
     }
 
-    /// Input: encoded peer messages. What decodes must survive a round trip, and its entries are applied to in-memory stores.
+    /// Input: encoded peer messages. What decodes must survive a round trip, and its entries are applied to in-memory
+    /// stores.
     static let peerMessages = FuzzTarget(name: "peer-messages") {
         PeerSeeds.messages.map { encode([$0]) }
     } run: { input in
@@ -40,7 +42,8 @@ extension FuzzTarget {
         var stores = MemoryStores()
         for message in messages {
             switch message {
-            case .raft(_, let payloads), .forward(_, _, _, _, let payloads): for payload in payloads { stores.apply(payload) }
+            case .raft(_, let payloads), .forward(_, _, _, _, let payloads):
+                for payload in payloads { stores.apply(payload) }
             default: break
             }
         }
@@ -67,7 +70,8 @@ extension FuzzedPort {
             accept: { _ in nil }, received: { _, _ in }, event: { _ in }, log: { _ = "\($0)" },
             snapshotOffered: { _, _ in nil }, snapshotReceived: { _, _, _, reply in reply(nil) })
         let identity = PeerIdentity(
-            cluster: ClusterID(9), member: MemberID(1), program: .init(release: "1.0.0", etcdVersion: "3.5.0", latestFormat: 1))
+            cluster: ClusterID(9), member: MemberID(1),
+            program: .init(release: "1.0.0", etcdVersion: "3.5.0", latestFormat: 1))
         let links = PeerLinks(loop: loop, identity: identity, transferDirectory: directory, handlers: handlers)
         let replica = FakeReplica()
         let responder = PeerHandler(configuration: .init()) { PeerPortInfo(replica.status, members: replica.members) }
@@ -97,7 +101,9 @@ struct MemoryStores {
             _ = access.v2.apply(command)
         } else if let command = V3AuthCodec.decode(payload) {
             _ = v3Auth.apply(command)
-        } else if let change = MembershipCodec.decode(payload), MembershipRules.rejection(of: change, in: members) == nil {
+        } else if let change = MembershipCodec.decode(payload),
+            MembershipRules.rejection(of: change, in: members) == nil
+        {
             _ = MembershipRules.canonicalURLConflict(change, in: members)
             members = MembershipRules.applying(change, to: members)
         }
@@ -149,7 +155,8 @@ private enum PeerSeeds {
         let entry = EntryHeader(position: LogPosition(index: 5, term: 2), change: .addVoter(from))
         let others: [PeerMessage] = [
             raft(.vote(last: position, isTransfer: true)), raft(.appendRejected(previous: 3, hint: position)),
-            raft(.readIndexReply(context: 1, index: 4)), raft(.append(previous: position, entries: [entry], commit: 4), [.empty]),
+            raft(.readIndexReply(context: 1, index: 4)),
+            raft(.append(previous: position, entries: [entry], commit: 4), [.empty]),
             .denied(from: from, to: to, term: 2, request: 1),
             .leaseResponse(from: from, to: to, term: 2, number: 1, .alive(granted: 9, remaining: 3)),
             .health(from: from, to: to, HealthReport()),
@@ -165,7 +172,9 @@ private enum PeerSeeds {
         swap.expiration = 5
         swap.previousValue = []
         swap.previousIndex = 1
-        let keys = [Command(.set, TreePath("/d/a")), swap, Command(.createInOrder, TreePath("/d")), Command(.expire, .root)]
+        let keys = [
+            Command(.set, TreePath("/d/a")), swap, Command(.createInOrder, TreePath("/d")), Command(.expire, .root),
+        ]
         var put = PutRequest(key: bytes("b"), value: name)
         put.lease = 7
         let txn = Txn(

@@ -23,7 +23,8 @@ package enum SampleFiles {
         for (time, key) in zip(Int64(1)..., keys) {
             let put = MVCCCommand.operation(.put(PutRequest(key: bytes(key), value: bytes("v"))))
             for payload in [
-                CommandCodec.encode(Command(.set, TreePath(key)), time: time, client: bytes("root@10.0.0.1:1"), request: 1),
+                CommandCodec.encode(
+                    Command(.set, TreePath(key)), time: time, client: bytes("root@10.0.0.1:1"), request: 1),
                 MVCCCodec.encode(put, time: time, client: [], request: 2),
             ] {
                 _ = try machine.apply(LogEntry(index: machine.applied.index.next, term: 2, payload: payload))

@@ -17,7 +17,9 @@ extension FuzzTarget {
             try Zstd.compress(path + "/plain", to: path + "/frame")
             return Array(try Data(contentsOf: URL(fileURLWithPath: path + "/frame")))
         }
-        return [[0, 0, 0] + bytes("SQLite format 3"), [2, 5, 200] + bytes("text"), [1, 5, 200, 1], [3, 5, 200], compressed]
+        return [
+            [0, 0, 0] + bytes("SQLite format 3"), [2, 5, 200] + bytes("text"), [1, 5, 200, 1], [3, 5, 200], compressed,
+        ]
     } run: { input in
         try withScratchDirectory { path in
             let (name, original) = try validSegment.get()
@@ -36,7 +38,8 @@ extension FuzzTarget {
                     _ = try? history.position(at: history.index(at: moment, in: space))
                 }
                 try? history.visitChanges(of: keys, after: window.start.index, upTo: window.end.index) { _ in true }
-                _ = try? history.differences(of: keys, after: window.start.index, upTo: window.end.index, limit: PageLimit())
+                _ = try? history.differences(
+                    of: keys, after: window.start.index, upTo: window.end.index, limit: PageLimit())
             }
             return (try? HistoryReplay(history: directory).run(into: path + "/state.db")) != nil
         }
@@ -55,9 +58,12 @@ private let validSegment = Result {
         let put = MVCCCommand.operation(.put(PutRequest(key: bytes("a"), value: bytes("v"))))
         let payloads = [
             CommandCodec.encode(Command(.set, TreePath("/d/b")), time: 1, client: bytes("root@10.0.0.1:1"), request: 1),
-            MVCCCodec.encode(put, time: 2, client: [], request: 2), MVCCCodec.encode(put, time: 3, client: [], request: 3),
+            MVCCCodec.encode(put, time: 2, client: [], request: 2),
+            MVCCCodec.encode(put, time: 3, client: [], request: 3),
         ]
-        for payload in payloads { _ = try machine.apply(LogEntry(index: machine.applied.index.next, term: 2, payload: payload)) }
+        for payload in payloads {
+            _ = try machine.apply(LogEntry(index: machine.applied.index.next, term: 2, payload: payload))
+        }
         try machine.flush(to: store)
         try store.close()
         history.endSegment()

@@ -61,9 +61,12 @@ private func matches(_ operation: MVCC.Operation, _ message: Etcdserverpb_Reques
             && (ours.order == .descending) == (theirs.sortOrder == .descend)
     case (.put(let ours), .requestPut(let theirs)?):
         (ours.key, ours.value, ours.lease) == (Array(theirs.key), Array(theirs.value), theirs.lease)
-            && (ours.wantsPrevious, ours.keepsValue, ours.keepsLease) == (theirs.prevKv, theirs.ignoreValue, theirs.ignoreLease)
+            && (ours.wantsPrevious, ours.keepsValue, ours.keepsLease) == (
+                theirs.prevKv, theirs.ignoreValue, theirs.ignoreLease
+            )
     case (.delete(let ours), .requestDeleteRange(let theirs)?):
-        ours.range == KeyRange(key: Array(theirs.key), rangeEnd: Array(theirs.rangeEnd)) && ours.wantsPrevious == theirs.prevKv
+        ours.range == KeyRange(key: Array(theirs.key), rangeEnd: Array(theirs.rangeEnd))
+            && ours.wantsPrevious == theirs.prevKv
     case (.txn(let ours), .requestTxn(let theirs)?): matches(ours, theirs)
     default: false
     }

@@ -104,7 +104,9 @@ struct CallTests {
         try client.send(1, 4, 1, TestClient.headerBlock("/t/Echo"))
         try client.send(0, 0, 1, [0, 0, 0, 0, 101])
         var frames = try client.frames()
-        #expect(TestClient.response(frames, stream: 1).trailers.contains("grpc: received message larger than max (101 vs. 100)"))
+        #expect(
+            TestClient.response(frames, stream: 1).trailers.contains(
+                "grpc: received message larger than max (101 vs. 100)"))
         #expect(frames.last == TestFrame(type: 3, flags: 0, stream: 1, payload: [0, 0, 0, 0]))
         try client.send(1, 4, 3, TestClient.headerBlock("/t/Echo", [("grpc-encoding", "snappy")]))
         try client.send(0, 1, 3, [1, 0, 0, 0, 1, 9])

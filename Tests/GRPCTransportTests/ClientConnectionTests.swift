@@ -29,13 +29,18 @@ struct ClientConnectionTests {
         case goAway = 7
     }
 
-    private func send(_ type: FrameType, flags: UInt8 = 0, stream: UInt32 = 0, _ payload: ByteBuffer = ByteBuffer()) throws {
-        try channel.writeInbound(ByteBuffer(bytes: TestClient.frame(type.rawValue, flags, stream, Array(buffer: payload))))
+    private func send(_ type: FrameType, flags: UInt8 = 0, stream: UInt32 = 0, _ payload: ByteBuffer = ByteBuffer())
+        throws
+    {
+        try channel.writeInbound(
+            ByteBuffer(bytes: TestClient.frame(type.rawValue, flags, stream, Array(buffer: payload))))
     }
 
     /// Sends the head of a response, which may also be its trailers.
     private func sendHead(_ fields: [UInt8] = [], endsStream: Bool) throws {
-        try send(.headers, flags: endsStream ? 5 : 4, stream: 1, ByteBuffer(bytes: TestClient.field(":status", "200") + fields))
+        try send(
+            .headers, flags: endsStream ? 5 : 4, stream: 1,
+            ByteBuffer(bytes: TestClient.field(":status", "200") + fields))
     }
 
     private func sendSuccess() throws {
@@ -46,7 +51,8 @@ struct ClientConnectionTests {
     /// Closes the connection, and returns whether the call's error permits a retry.
     private func mayRepeat() -> Bool? {
         channel.pipeline.fireChannelInactive()
-        return #expect(throws: HTTPClientError.self) { try call.nextMessages(on: channel.eventLoop).wait() }?.isConnectFailure
+        return #expect(throws: HTTPClientError.self) { try call.nextMessages(on: channel.eventLoop).wait() }?
+            .isConnectFailure
     }
 
     @Test(arguments: [false, true]) func lostCallMayBeRepeatedOnlyIfUnsent(isSent: Bool) throws {

@@ -27,7 +27,9 @@ struct FlowTests {
         let client = try TestClient(initialSettings: [0, 4, 0, 0x20, 0, 0])
         try client.send(8, 0, 0, [0, 0x20, 0, 0])
         for stream: UInt32 in [1, 3] { try client.send(1, 4, stream, TestClient.headerBlock("/t/Hold")) }
-        for (call, bytes) in zip(client.responder.held, [500_000, 1]) { call.send(ByteBuffer(repeating: 1, count: bytes)) }
+        for (call, bytes) in zip(client.responder.held, [500_000, 1]) {
+            call.send(ByteBuffer(repeating: 1, count: bytes))
+        }
         let streams = try client.frames().filter { $0.type == 0 }.map(\.stream)
         #expect(streams.count > 30 && streams.prefix(2).contains(3))
     }
@@ -151,7 +153,9 @@ struct FlowTests {
     @Test func pingIsAcknowledgedWithItsPayload() throws {
         let client = try TestClient()
         try client.send(6, 0, 0, [1, 2, 3, 4, 5, 6, 7, 8])
-        #expect(try client.frames(all: true).last == TestFrame(type: 6, flags: 1, stream: 0, payload: [1, 2, 3, 4, 5, 6, 7, 8]))
+        #expect(
+            try client.frames(all: true).last
+                == TestFrame(type: 6, flags: 1, stream: 0, payload: [1, 2, 3, 4, 5, 6, 7, 8]))
     }
 
     /// By default, nghttp2 would end the connection after 1,000 of either.
@@ -183,7 +187,9 @@ struct FlowTests {
     }
 
     /// The seed appears in the test's name, so a failure can be reproduced.
-    @Test("Random frames neither crash the server nor leak memory", arguments: [1, 2, 3, UInt64.random(in: 4...UInt64.max)])
+    @Test(
+        "Random frames neither crash the server nor leak memory",
+        arguments: [1, 2, 3, UInt64.random(in: 4...UInt64.max)])
     func randomFramesNeitherCrashNorLeak(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         for _ in 0..<600 {
@@ -207,7 +213,8 @@ struct FlowTests {
                 default:
                     let path = random.pick(["/t/Echo", "/t/EchoAll", "/t/Large", "/t/Hold", "/t/Fail", "/t/None"])
                     bytes = TestClient.frame(1, 4, stream, TestClient.headerBlock(path, [("grpc-timeout", "1S")]))
-                    bytes += TestClient.frame(0, random.pick([0, 1, 8]), stream, TestClient.message(Array("70000".utf8)))
+                    bytes += TestClient.frame(
+                        0, random.pick([0, 1, 8]), stream, TestClient.message(Array("70000".utf8)))
                     stream += 2
                 }
                 for _ in 0..<random.below(3) where !bytes.isEmpty {
@@ -217,7 +224,8 @@ struct FlowTests {
                 }
                 try client.send(raw: bytes)
             }
-            // The responses are not decoded: random SETTINGS allow a header table that the test's decoder does not have.
+            // The responses are not decoded: random SETTINGS allow a header table that the test's decoder does not
+            // have.
             client.channel.embeddedEventLoop.run()
             if client.channel.isActive { client.channel.close(promise: nil) }
             client.channel.embeddedEventLoop.run()

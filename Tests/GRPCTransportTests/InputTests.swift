@@ -17,7 +17,8 @@ struct InputTests {
             deflateEnd(stream)
             stream.deallocate()
         }
-        deflateInit2_(stream, 9, Z_DEFLATED, 31, 8, Z_DEFAULT_STRATEGY, zlibVersion(), Int32(MemoryLayout<z_stream>.size))
+        deflateInit2_(
+            stream, 9, Z_DEFLATED, 31, 8, Z_DEFAULT_STRATEGY, zlibVersion(), Int32(MemoryLayout<z_stream>.size))
         var input = bytes
         return input.withUnsafeMutableBufferPointer { input in
             [UInt8](unsafeUninitializedCapacity: input.count + 100) { output, count in
@@ -47,11 +48,15 @@ struct InputTests {
         let client = try TestClient()
         let one = Self.gzip(Array("one".utf8))
         let two = Self.gzip(Array("two".utf8))
-        try hold(client, Self.message(one) + Self.letters(0) + Self.message(one + two) + TestClient.message(Array("plain".utf8)))
+        try hold(
+            client,
+            Self.message(one) + Self.letters(0) + Self.message(one + two) + TestClient.message(Array("plain".utf8)))
         #expect(client.responder.events == ["/t/Hold", "one", "", "onetwo", "plain", "input end"])
     }
 
-    @Test("The size limit applies to the decompressed message", arguments: [(300_000, true), (300_001, false), (8 << 20, false)])
+    @Test(
+        "The size limit applies to the decompressed message",
+        arguments: [(300_000, true), (300_001, false), (8 << 20, false)])
     func limitAppliesAfterDecompression(bytes: Int, isServed: Bool) throws {
         var limits = GRPCLimits()
         limits.maxMessageBytes = 300_000
@@ -84,12 +89,15 @@ struct InputTests {
         var stream: UInt32 = 1
         for data in payloads.map({ Self.message($0) }) + [Self.message(good, flag: 2)] {
             try hold(client, data, stream: stream)
-            #expect(TestClient.response(try client.frames(), stream: stream).trailers.contains("grpc-status: 13"), "\(data)")
+            #expect(
+                TestClient.response(try client.frames(), stream: stream).trailers.contains("grpc-status: 13"), "\(data)"
+            )
             stream += 2
         }
         try client.send(1, 4, stream, TestClient.headerBlock("/t/Hold"))
         try client.send(0, 1, stream, Self.message(good))
-        #expect(TestClient.response(try client.frames(), stream: stream).trailers.contains("identity or empty encoding"))
+        #expect(
+            TestClient.response(try client.frames(), stream: stream).trailers.contains("identity or empty encoding"))
         #expect(client.responder.events.allSatisfy { $0 == "/t/Hold" } && !client.wasClosedByServer)
     }
 

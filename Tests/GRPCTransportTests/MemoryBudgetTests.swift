@@ -27,7 +27,8 @@ struct MemoryBudgetTests {
         #expect((sentBytes..<300_000).contains(client.bufferedBytes))
         for stream: UInt32 in [0, 1] { try client.send(8, 0, stream, [0, 0x20, 0, 0]) }
         let frames = try client.frames()
-        #expect(frames.filter { $0.type == 0 }.map(\.payload.count).reduce(0, +) == sentBytes && frames.last?.flags == 5)
+        #expect(
+            frames.filter { $0.type == 0 }.map(\.payload.count).reduce(0, +) == sentBytes && frames.last?.flags == 5)
         #expect(client.server.budget.usedBytes == 0)
     }
 
@@ -35,7 +36,9 @@ struct MemoryBudgetTests {
         var limits = GRPCLimits()
         limits.maxCalls = 30
         let client = try TestClient(limits, initialSettings: [0, 4, 0, 0x10, 0, 0])
-        for stream in stride(from: UInt32(1), through: 59, by: 2) { try client.call("/t/Large", "100000", stream: stream) }
+        for stream in stride(from: UInt32(1), through: 59, by: 2) {
+            try client.call("/t/Large", "100000", stream: stream)
+        }
         for stream in stride(from: UInt32(33), through: 59, by: 2) { try client.send(3, 0, stream, [0, 0, 0, 8]) }
         client.channel.embeddedEventLoop.advanceTime(by: .seconds(1))
         try client.call("/t/Hold", "x", stream: 61)
@@ -77,7 +80,8 @@ struct MemoryBudgetTests {
         client.channel.embeddedEventLoop.advanceTime(by: .seconds(7))
         #expect(try updatedStreams() == [] && client.responder.endedCount == 0)
         // The stalled call loses its reservation only when another connection waits too.
-        let other = MemoryAccount(ConnectionMemory(client.server.budget, of: client.channel, commonName: Array("ann".utf8)))
+        let other = MemoryAccount(
+            ConnectionMemory(client.server.budget, of: client.channel, commonName: Array("ann".utf8)))
         _ = other.reserve(.request, 2 << 20, orLater: other.close)
         client.channel.embeddedEventLoop.advanceTime(by: .seconds(2))
         #expect(try updatedStreams() == [3] && client.responder.endedCount == 1)

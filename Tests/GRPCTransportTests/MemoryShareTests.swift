@@ -46,7 +46,9 @@ struct MemoryShareTests {
         let connection = ConnectionMemory(budget, of: channel, commonName: Array("a".utf8))
         let waiting = (0..<10).map { _ in MemoryAccount(connection) } + [call(of: "a")]
         var granted: [Int] = []
-        for (number, account) in waiting.enumerated() { _ = account.reserve(.response, 1 << 20) { granted.append(number) } }
+        for (number, account) in waiting.enumerated() {
+            _ = account.reserve(.response, 1 << 20) { granted.append(number) }
+        }
         for account in held.prefix(7) { account.close() }
         runGrants()
         #expect(granted.first == 10 && granted.count < 4)
@@ -87,7 +89,9 @@ struct MemoryShareTests {
     }
 
     @Test func callsThatHoldRequestsAndNeedMoreAllFinish() {
-        for account in fill(.request, as: "a").filter({ $0.reserve(.response, 8 << 20, orLater: $0.close) }) { account.close() }
+        for account in fill(.request, as: "a").filter({ $0.reserve(.response, 8 << 20, orLater: $0.close) }) {
+            account.close()
+        }
         runGrants()
         #expect(budget.usedBytes == 0)
     }
@@ -100,7 +104,9 @@ struct MemoryShareTests {
         #expect(!isEnded(held[0], bytesPerSecond: 0))
         _ = waiting.reserve(.response, 1 << 20) {}
         #expect(isEnded(held[0], bytesPerSecond: 0) && isEnded(held[1], bytesPerSecond: 1000))
-        #expect(!isEnded(held[2], bytesPerSecond: 10_000) && !isEnded(held[3], bytesPerSecond: 0, isWaitingForClient: false))
+        #expect(
+            !isEnded(held[2], bytesPerSecond: 10_000) && !isEnded(held[3], bytesPerSecond: 0, isWaitingForClient: false)
+        )
         #expect(!isEnded(modest, bytesPerSecond: 0))
     }
 
@@ -118,8 +124,11 @@ struct MemoryShareTests {
         func taken(of mebibytes: Int, by user: String) -> Int {
             let budget = MemoryBudget(maxBytes: mebibytes << 20, baseBytes: 64 << 20)
             budget.hasUsers.store(true, ordering: .relaxed)
-            let calls = (0..<300).map { _ in MemoryAccount(ConnectionMemory(budget, of: channel, commonName: Array(user.utf8))) }
-            return calls.prefix { use == .input || use == .output ? $0.charge(use, 1 << 20) : $0.reserve(use, 1 << 20) }.count
+            let calls = (0..<300).map { _ in
+                MemoryAccount(ConnectionMemory(budget, of: channel, commonName: Array(user.utf8)))
+            }
+            return calls.prefix { use == .input || use == .output ? $0.charge(use, 1 << 20) : $0.reserve(use, 1 << 20) }
+                .count
         }
         #expect(taken(of: 4096, by: "") == taken(of: 64, by: ""))
         #expect(taken(of: 4096, by: "a") == 300 && taken(of: 64, by: "a") < 64)

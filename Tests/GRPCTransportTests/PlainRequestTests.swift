@@ -18,7 +18,8 @@ private final class DescribingResponder: HTTPResponder {
             return held.append(exchange)
         }
         let names = [request.bytes(of: .host) ?? [], request.commonName].map { String(decoding: $0, as: UTF8.self) }
-        let words = [request.method, request.target] + names + ["\(request.bodyState)", "\(request.body.readableBytes)"]
+        let words =
+            [request.method, request.target] + names + ["\(request.bodyState)", "\(request.body.readableBytes)"]
         exchange.respond(.ok, .text, body: ByteBuffer(string: words.joined(separator: " ")))
     }
 }
@@ -68,8 +69,10 @@ struct PlainRequestTests {
     @Test func smugglingAttemptIsResetBeforeResponder() throws {
         let client = try TestClient(http: http)
         let fields = [
-            ("x", "y\r\nz: 1"), ("x: y", "z"), ("host", "other"), ("transfer-encoding", "chunked"), ("upgrade", "websocket"),
-            ("connection", "close"), ("content-length", "+3"), ("content-length", "2"), ("content-length", "4"), (":path", "/b"),
+            ("x", "y\r\nz: 1"), ("x: y", "z"), ("host", "other"), ("transfer-encoding", "chunked"),
+            ("upgrade", "websocket"),
+            ("connection", "close"), ("content-length", "+3"), ("content-length", "2"), ("content-length", "4"),
+            (":path", "/b"),
         ]
         let heads =
             [Self.head("GET /b", "/a"), Self.head("GET", "/a HTTP/1.0"), Self.head("GET", "http://other/a")]
@@ -77,7 +80,9 @@ struct PlainRequestTests {
         for (index, head) in heads.enumerated() {
             let stream = UInt32(2 * index + 1)
             try client.send(raw: TestClient.frame(1, 4, stream, head) + TestClient.frame(0, 1, stream, [1, 2, 3]))
-            #expect(try client.frames() == [TestFrame(type: 3, flags: 0, stream: stream, payload: [0, 0, 0, 1])], "\(index)")
+            #expect(
+                try client.frames() == [TestFrame(type: 3, flags: 0, stream: stream, payload: [0, 0, 0, 1])], "\(index)"
+            )
         }
         #expect(http.requestCount == 0 && client.server.budget.usedBytes == 0)
     }
@@ -116,8 +121,12 @@ struct PlainRequestTests {
     func streamsOfOneConnectionCannotOverdrawBudget(responseBytes: Int) throws {
         let budget = MemoryBudget(maxBytes: 1 << 20)
         let client = try TestClient(initialSettings: [0, 4, 0, 0, 0, 0], budget: budget, http: http)
-        for stream in stride(from: UInt32(1), to: 400, by: 2) { try client.send(1, 5, stream, Self.head("GET", "/hold")) }
-        for exchange in http.held { exchange.respond(.ok, .text, body: ByteBuffer(repeating: 0x61, count: responseBytes)) }
+        for stream in stride(from: UInt32(1), to: 400, by: 2) {
+            try client.send(1, 5, stream, Self.head("GET", "/hold"))
+        }
+        for exchange in http.held {
+            exchange.respond(.ok, .text, body: ByteBuffer(repeating: 0x61, count: responseBytes))
+        }
         let heads = try client.frames().filter { $0.type == 1 }
         #expect((1..<200).contains(heads.count) && heads.allSatisfy { $0.fields.hasPrefix(":status: 200") })
         #expect(budget.usedBytes < 2 << 20)
@@ -142,12 +151,16 @@ struct PlainRequestTests {
 
     @Test func connectionThatTakesAllStreamsDoesNotLockOutAnother() throws {
         let client = try TestClient(budget: MemoryBudget(maxBytes: 100_000), http: http)
-        for stream in stride(from: UInt32(1), to: 60, by: 2) { try client.send(1, 5, stream, Self.head("GET", "/hold")) }
+        for stream in stride(from: UInt32(1), to: 60, by: 2) {
+            try client.send(1, 5, stream, Self.head("GET", "/hold"))
+        }
         #expect(try client.frames().last == TestFrame(type: 3, flags: 0, stream: 59, payload: [0, 0, 0, 7]))
         let admitted = http.held.count
         let other = EmbeddedChannel(loop: client.channel.embeddedEventLoop)
         try other.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 2)).wait()
-        let socket = AcceptedSocket(isEncrypted: false, commonName: [], listener: client.listener) { other.close(promise: nil) }
+        let socket = AcceptedSocket(isEncrypted: false, commonName: [], listener: client.listener) {
+            other.close(promise: nil)
+        }
         try client.server.adopt(other, socket)
         let request = TestClient.frame(4, 0, 0, []) + TestClient.frame(1, 5, 1, Self.head("GET", "/hold"))
         try other.writeInbound(ByteBuffer(bytes: request))

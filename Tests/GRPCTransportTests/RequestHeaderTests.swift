@@ -15,7 +15,8 @@ struct RequestHeaderTests {
             length.append(UInt8(rest & 0x7f) | 0x80)
             rest >>= 7
         }
-        return [0, UInt8(name.utf8.count)] + Array(name.utf8) + length + [UInt8(rest)] + Array(repeating: 0x61, count: bytes)
+        return [0, UInt8(name.utf8.count)] + Array(name.utf8) + length + [UInt8(rest)]
+            + Array(repeating: 0x61, count: bytes)
     }
 
     @Test func bytesBeyondASCIIArePercentEncoded() throws {
@@ -24,7 +25,8 @@ struct RequestHeaderTests {
         #expect(TestClient.response(try client.frames(), stream: 1).text == "/%CC%81 - %C3%BC")
     }
 
-    /// nghttp2's own rules for messages would reject all but the first. etcd's clients have sent the second and the third.
+    /// nghttp2's own rules for messages would reject all but the first. etcd's clients have sent the second and the
+    /// third.
     @Test(arguments: ["127.0.0.1:2379", "#initially=[127.0.0.1:2379;127.0.0.2:2379]", "/run/etcd.sock", "", nil])
     func callIsServedWithAnyAuthority(authority: String?) throws {
         let client = try TestClient()

@@ -71,7 +71,8 @@ final class TestClient {
     private var received = ByteBuffer()
     private var decoder = HPACKDecoder(allocator: ByteBufferAllocator())
 
-    /// - Parameter start: The time of the embedded loop. A test of deadlines, which use the real clock, passes the real time.
+    /// - Parameter start: The time of the embedded loop. A test of deadlines, which use the real clock, passes the real
+    ///   time.
     init(
         _ limits: GRPCLimits = GRPCLimits(), initialSettings settings: [UInt8]? = [], budget: MemoryBudget? = nil,
         startingAt start: NIODeadline = .uptimeNanoseconds(0), http: (any HTTPResponder)? = nil, isServing: Bool = true
@@ -84,7 +85,8 @@ final class TestClient {
         server = GRPCServer(
             responder: responder, limits: limits, loop: loop, isServing: isServing, budget: listener?.budget ?? budget)
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
-        let socket = AcceptedSocket(isEncrypted: false, commonName: Array("ann".utf8), listener: listener) { [weak self] in
+        let socket = AcceptedSocket(isEncrypted: false, commonName: Array("ann".utf8), listener: listener) {
+            [weak self] in
             self?.wasClosedByServer = true
             self?.channel.close(promise: nil)
         }
@@ -103,7 +105,8 @@ final class TestClient {
     static func frame(_ type: UInt8, _ flags: UInt8, _ stream: UInt32, _ payload: [UInt8]) -> [UInt8] {
         let length = payload.count
         let header = [
-            UInt8(truncatingIfNeeded: length >> 16), UInt8(truncatingIfNeeded: length >> 8), UInt8(truncatingIfNeeded: length),
+            UInt8(truncatingIfNeeded: length >> 16), UInt8(truncatingIfNeeded: length >> 8),
+            UInt8(truncatingIfNeeded: length),
             type, flags,
         ]
         return header + (0..<4).map { UInt8(truncatingIfNeeded: stream >> (24 - 8 * $0)) } + payload
@@ -114,7 +117,8 @@ final class TestClient {
     }
 
     static func headerBlock(_ path: String, _ fields: [(String, String)] = []) -> [UInt8] {
-        [0x83, 0x86] + field(":path", path) + field("content-type", "application/grpc") + fields.flatMap { field($0.0, $0.1) }
+        [0x83, 0x86] + field(":path", path) + field("content-type", "application/grpc")
+            + fields.flatMap { field($0.0, $0.1) }
     }
 
     static func message(_ bytes: [UInt8]) -> [UInt8] {
@@ -159,9 +163,11 @@ final class TestClient {
             var payload = received.getSlice(at: received.readerIndex + 9, length: Int(start >> 8))
         {
             received.moveReaderIndex(forwardBy: 9 + payload.readableBytes)
-            var frame = TestFrame(type: UInt8(start & 0xff), flags: flags, stream: stream, payload: Array(buffer: payload))
+            var frame = TestFrame(
+                type: UInt8(start & 0xff), flags: flags, stream: stream, payload: Array(buffer: payload))
             if frame.type == 1 {
-                frame.fields = try decoder.decodeHeaders(from: &payload).map { "\($0.name): \($0.value)" }.joined(separator: "\n")
+                frame.fields = try decoder.decodeHeaders(from: &payload).map { "\($0.name): \($0.value)" }.joined(
+                    separator: "\n")
             }
             frames.append(frame)
         }

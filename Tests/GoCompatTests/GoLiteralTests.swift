@@ -27,7 +27,8 @@ struct GoLiteralTests {
     @Test("Durations are parsed as in Go")
     func durationsParseAsInGo() {
         let cases: [(String, Int64?)] = [
-            ("0", 0), ("1.5s", 1_500_000_000), (".5s", 500_000_000), ("1.s", 1_000_000_000), ("1h2m", 3_720_000_000_000),
+            ("0", 0), ("1.5s", 1_500_000_000), (".5s", 500_000_000), ("1.s", 1_000_000_000),
+            ("1h2m", 3_720_000_000_000),
             ("-1ms", -1_000_000), ("5", nil),
             ("", nil), ("s", nil), ("10µs", 10_000), ("50ns", 50),
         ]
@@ -47,8 +48,12 @@ struct GoLiteralTests {
 
     @Test("An unsigned integer has no sign, and a fixed base allows no prefix or separator")
     func unsignedHasNoSignAndFixedBaseNoPrefix() {
-        for text in ["+1", "-0", "0_x1", "08"] { #expect(GoLiteral.integer(text, as: UInt64.self) == .malformed, "\(text)") }
-        for text in ["0x1", "1_0"] { #expect(GoLiteral.integer(text, as: Int64.self, radix: 16) == .malformed, "\(text)") }
+        for text in ["+1", "-0", "0_x1", "08"] {
+            #expect(GoLiteral.integer(text, as: UInt64.self) == .malformed, "\(text)")
+        }
+        for text in ["0x1", "1_0"] {
+            #expect(GoLiteral.integer(text, as: Int64.self, radix: 16) == .malformed, "\(text)")
+        }
         #expect(GoLiteral.integer("4294967296", as: UInt32.self) == .outOfRange)
         #expect(GoLiteral.integer("-fF", as: Int64.self, radix: 16) == .value(-255))
     }

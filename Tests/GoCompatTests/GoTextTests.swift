@@ -22,7 +22,8 @@ struct GoTextTests {
     func durationsAreFormattedLikeGo() {
         for (nanoseconds, text) in [
             (Int64(0), "0s"), (7, "7ns"), (1_500, "1.5µs"), (12_300_000, "12.3ms"), (59_100_000_000, "59.1s"),
-            (60_000_000_000, "1m0s"), (17_365_913_009_175, "4h49m25.913009175s"), (3_600_000_000_001, "1h0m0.000000001s"),
+            (60_000_000_000, "1m0s"), (17_365_913_009_175, "4h49m25.913009175s"),
+            (3_600_000_000_001, "1h0m0.000000001s"),
         ] {
             #expect(GoFormat.duration(.nanoseconds(nanoseconds)) == text)
         }

@@ -52,24 +52,26 @@ final class ConnectProxy: Sendable {
             }
             let target = text.split(separator: " ")[1].split(separator: ":")
             let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
-            ClientBootstrap(group: context.eventLoop).connect(host: String(target[0]), port: Int(target[1]) ?? 0).whenComplete {
-                result in
-                let (handler, context) = bound.value
-                guard let upstream = try? result.get() else { return context.close(promise: nil) }
-                let downstreamEnd = TunnelEnd()
-                let upstreamEnd = TunnelEnd()
-                downstreamEnd.other = upstreamEnd
-                upstreamEnd.other = downstreamEnd
-                do {
-                    try context.pipeline.syncOperations.addHandler(downstreamEnd)
-                    try upstream.pipeline.syncOperations.addHandler(upstreamEnd)
-                } catch {
-                    return context.close(promise: nil)
+            ClientBootstrap(group: context.eventLoop).connect(host: String(target[0]), port: Int(target[1]) ?? 0)
+                .whenComplete {
+                    result in
+                    let (handler, context) = bound.value
+                    guard let upstream = try? result.get() else { return context.close(promise: nil) }
+                    let downstreamEnd = TunnelEnd()
+                    let upstreamEnd = TunnelEnd()
+                    downstreamEnd.other = upstreamEnd
+                    upstreamEnd.other = downstreamEnd
+                    do {
+                        try context.pipeline.syncOperations.addHandler(downstreamEnd)
+                        try upstream.pipeline.syncOperations.addHandler(upstreamEnd)
+                    } catch {
+                        return context.close(promise: nil)
+                    }
+                    context.writeAndFlush(
+                        handler.wrapOutboundOut(ByteBuffer(string: "HTTP/1.1 200 Connection established\r\n\r\n")),
+                        promise: nil)
+                    context.pipeline.syncOperations.removeHandler(handler, promise: nil)
                 }
-                context.writeAndFlush(
-                    handler.wrapOutboundOut(ByteBuffer(string: "HTTP/1.1 200 Connection established\r\n\r\n")), promise: nil)
-                context.pipeline.syncOperations.removeHandler(handler, promise: nil)
-            }
         }
     }
 }

@@ -14,7 +14,9 @@ struct FuzzTests {
     ]
 
     /// The seed appears in the test's name, so a failure can be reproduced.
-    @Test("The server survives mutated requests and keeps responding", arguments: [1, 2, 3, UInt64.random(in: 4...UInt64.max)])
+    @Test(
+        "The server survives mutated requests and keeps responding",
+        arguments: [1, 2, 3, UInt64.random(in: 4...UInt64.max)])
     func serverKeepsRespondingAfterMutatedRequests(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         let server = try TestServer()
@@ -39,7 +41,9 @@ struct FuzzTests {
     }
 
     private func mangle(_ bytes: inout [UInt8], _ random: inout SeededGenerator) {
-        let fragments = ["\r\n", "\n", "\r\n\r\n", ":", " ", "\0", "%", "chunked", "Content-Length: 9", "0\r\n\r\n", "ffffffff"]
+        let fragments = [
+            "\r\n", "\n", "\r\n\r\n", ":", " ", "\0", "%", "chunked", "Content-Length: 9", "0\r\n\r\n", "ffffffff",
+        ]
         let index = random.below(bytes.count + 1)
         switch random.below(6) {
         case 0: bytes.insert(UInt8(truncatingIfNeeded: random.next()), at: index)

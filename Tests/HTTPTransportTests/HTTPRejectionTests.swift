@@ -70,7 +70,8 @@ struct HTTPRejectionTests {
     @Test("A long target within the limit is served")
     func longTargetWithinLimitIsServed() throws {
         let path = String(repeating: "a", count: 500_000)
-        #expect(try response("GET /\(path) HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").hasSuffix("\(path) none 0"))
+        #expect(
+            try response("GET /\(path) HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").hasSuffix("\(path) none 0"))
     }
 
     @Test("An oversized body is flagged as tooLarge, and the client can read the response while still sending")

@@ -2,8 +2,8 @@ import HTTPTransport
 import TestSupport
 import Testing
 
-/// Closing while the client is still sending would reset the connection. Its next write would fail, and it would never read the
-/// response.
+/// Closing while the client is still sending would reset the connection. Its next write would fail, and it would never
+/// read the response.
 @Suite("Lingering close after a partly read request")
 struct LingerTests {
     private static let head = "PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 100000000\r\n\r\n"
@@ -26,7 +26,8 @@ struct LingerTests {
         #expect(try server.onLoop { listener, _ in listener.connectionCount } == 1)
     }
 
-    @Test("Lingering ends at once when the client half-closes, and otherwise after a timeout", arguments: [false, true])
+    @Test(
+        "Lingering ends at once when the client half-closes, and otherwise after a timeout", arguments: [false, true])
     func lingerEndsOnHalfCloseOrTimeout(isEncrypted: Bool) throws {
         let server = try makeServer(isEncrypted)
         let lingering = try server.client()

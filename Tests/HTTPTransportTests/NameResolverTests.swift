@@ -74,7 +74,9 @@ struct NameResolverTests {
         #expect(try await resolve(nil, by: resolver) == ["192.0.2.1"])
         // On a busy host an answer can count as slow, and then as current for a while.
         let expected = keepsRemovedNames ? ["192.0.2.1"] : []
-        for _ in 0..<300 where try await resolve([], by: resolver) != expected { try await Task.sleep(for: .milliseconds(100)) }
+        for _ in 0..<300 where try await resolve([], by: resolver) != expected {
+            try await Task.sleep(for: .milliseconds(100))
+        }
         #expect(try await resolve([], by: resolver) == expected)
     }
 

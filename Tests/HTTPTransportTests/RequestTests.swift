@@ -69,7 +69,8 @@ struct RequestTests {
         #expect(try server.eventually { _, responder in responder.held.count == 1 })
         let padding = String(repeating: "p", count: 1000)
         let count = 400
-        let sender = BackgroundSender(client, String(repeating: "GET /\(padding) HTTP/1.1\r\nHost: x\r\n\r\n", count: count))
+        let sender = BackgroundSender(
+            client, String(repeating: "GET /\(padding) HTTP/1.1\r\nHost: x\r\n\r\n", count: count))
         _ = try roundTrip("GET /release HTTP/1.1\r\nHost: x\r\n\r\n")
         #expect(try client.receiveResponse().hasSuffix("held"))
         for _ in 0..<count { #expect(try client.receiveResponse().hasSuffix("get /\(padding) none 0")) }

@@ -16,7 +16,9 @@ private final class UppercaseEcho: ChannelInboundHandler {
 
 @Suite("Two protocols on one port")
 struct SharedPortTests {
-    private static func server(_ limits: HTTPServerLimits = HTTPServerLimits(), isEncrypted: Bool = false) throws -> TestServer {
+    private static func server(_ limits: HTTPServerLimits = HTTPServerLimits(), isEncrypted: Bool = false) throws
+        -> TestServer
+    {
         let server = try TestServer(limits, isEncrypted: isEncrypted)
         try server.onLoop { listener, _ in
             listener.secondaryProtocol = SecondaryProtocol(preface: Array("SHOUT\n".utf8)) { channel, _ in
@@ -29,7 +31,9 @@ struct SharedPortTests {
     @Test("The first bytes select the protocol, however they are fragmented")
     func prefaceSelectsProtocolHoweverFragmented() throws {
         let server = try Self.server()
-        for fragments in [["SHOUT\nhello"], ["SHO", "UT\nhel", "lo"], ["S", "H", "O", "U", "T", "\n", "h", "e", "l", "l", "o"]] {
+        for fragments in [
+            ["SHOUT\nhello"], ["SHO", "UT\nhel", "lo"], ["S", "H", "O", "U", "T", "\n", "h", "e", "l", "l", "o"],
+        ] {
             let client = try server.client()
             for fragment in fragments {
                 client.send(fragment)
@@ -87,7 +91,8 @@ struct SharedPortTests {
         #expect(try http.receiveResponse().hasSuffix("get /a none 0"))
         #expect(try server.onLoop { listener, _ in listener.connectionCount } == 3)
 
-        // Draining closes the undecided and idle connections, and leaves those of the secondary protocol to their owner.
+        // Draining closes the undecided and idle connections, and leaves those of the secondary protocol to their
+        // owner.
         try server.onLoop { listener, _ in listener.drain() }
         #expect(try undecided.receiveAll() == "")
         #expect(try http.receiveAll() == "")

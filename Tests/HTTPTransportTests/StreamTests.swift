@@ -25,7 +25,8 @@ struct StreamTests {
         #expect(try server.onLoop { listener, _ in listener.connectionCount } == 0)
     }
 
-    @Test("Events reach hundreds of streams, each in order", arguments: [3, Soak.count(300, soak: 600)], [false, true])
+    @Test(
+        "Events reach hundreds of streams, each in order", arguments: [3, Soak.count(300, soak: 600)], [false, true])
     func eventsFanOutToHundredsOfStreamsInOrder(count: Int, isEncrypted: Bool) throws {
         let server = try TestServer(isEncrypted: isEncrypted)
         var watchers: [RawClient] = []
@@ -63,7 +64,9 @@ struct StreamTests {
         for number in 1...150 {
             let letter = UnicodeScalar(UInt8(ascii: "a") + UInt8(number % 26))
             let expected = "186a0\r\n\(String(filledWith: letter, count: 100_000))\r\n"
-            #expect(try String(decoding: watcher.receive(expected.utf8.count), as: UTF8.self) == expected, "chunk \(number)")
+            #expect(
+                try String(decoding: watcher.receive(expected.utf8.count), as: UTF8.self) == expected, "chunk \(number)"
+            )
         }
     }
 
@@ -81,7 +84,8 @@ struct StreamTests {
     }
 
     @Test(
-        "A large response continues while the client reads, and times out when it stalls", arguments: ["keep-alive", "close"],
+        "A large response continues while the client reads, and times out when it stalls",
+        arguments: ["keep-alive", "close"],
         [false, true])
     func writeTimeoutClosesOnlyStalledReader(connection: String, isEncrypted: Bool) throws {
         var limits = HTTPServerLimits()

@@ -84,7 +84,8 @@ final class EchoResponder: HTTPResponder {
         case "/page":
             // Nearly the largest response that is sent in one write, with a different letter each time.
             ticks += 1
-            exchange.respond(.ok, .text, body: ByteBuffer(repeating: UInt8(ascii: "a") + UInt8(ticks % 26), count: 15_000))
+            exchange.respond(
+                .ok, .text, body: ByteBuffer(repeating: UInt8(ascii: "a") + UInt8(ticks % 26), count: 15_000))
         case "/nothing":
             exchange.respond(.noContent, nil)
         default:
@@ -107,11 +108,14 @@ final class TestServer: Sendable {
     private let files: TestCertificateFiles?
 
     /// - Parameter isEncrypted: Uses TLS behind a tunnel, so that `port` still accepts plain sockets.
-    convenience init(_ limits: HTTPServerLimits = HTTPServerLimits(), host: String = "127.0.0.1", isEncrypted: Bool = false)
+    convenience init(
+        _ limits: HTTPServerLimits = HTTPServerLimits(), host: String = "127.0.0.1", isEncrypted: Bool = false
+    )
         throws
     {
         let files = isEncrypted ? try TestCertificateFiles() : nil
-        let security: PortSecurity = try files.map { .encrypted(try $0.policy("server", trustsTestCA: false)) } ?? .plaintext
+        let security: PortSecurity =
+            try files.map { .encrypted(try $0.policy("server", trustsTestCA: false)) } ?? .plaintext
         try self.init(limits, host: host, security, files)
     }
 
@@ -119,10 +123,13 @@ final class TestServer: Sendable {
         try self.init(limits, host: "127.0.0.1", security, nil)
     }
 
-    private init(_ limits: HTTPServerLimits, host: String, _ security: PortSecurity, _ files: TestCertificateFiles?) throws {
+    private init(_ limits: HTTPServerLimits, host: String, _ security: PortSecurity, _ files: TestCertificateFiles?)
+        throws
+    {
         group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
-        let (state, port) = try loop.flatSubmit { () -> EventLoopFuture<(NIOLoopBound<(Listener, EchoResponder)>, Int)> in
+        let (state, port) = try loop.flatSubmit {
+            () -> EventLoopFuture<(NIOLoopBound<(Listener, EchoResponder)>, Int)> in
             let responder = EchoResponder()
             let listener = Listener(responder: responder, limits: limits, loop: loop)
             let state = NIOLoopBound((listener, responder), eventLoop: loop)
@@ -177,8 +184,8 @@ final class TestServer: Sendable {
     /// Moves the listener's clock forward by one second.
     func skipSecond() throws { try onLoop { listener, _ in listener.skipSecond() } }
 
-    /// Like `eventually`, but first skips up to ten seconds. The total stays below the shortest default timeout of an open
-    /// connection, so that only the timeout under test can expire.
+    /// Like `eventually`, but first skips up to ten seconds. The total stays below the shortest default timeout of an
+    /// open connection, so that only the timeout under test can expire.
     func afterTimeout(_ condition: @escaping @Sendable (Listener, EchoResponder) -> Bool) throws -> Bool {
         for _ in 0..<10 {
             if try onLoop(condition) { return true }

@@ -13,17 +13,21 @@ struct TLSListenerTests {
 
     init() throws { files = try TestCertificateFiles() }
 
-    private func get(_ server: TestServer, _ policy: TLSPolicy, host: String = "127.0.0.1", scheme: String = "https") async throws
+    private func get(_ server: TestServer, _ policy: TLSPolicy, host: String = "127.0.0.1", scheme: String = "https")
+        async throws
         -> HTTPClientResponse
     {
         let url = try HTTPURL(parsing: "\(scheme)://\(host):\(server.port)/x")
         let request = HTTPClientRequest(
             method: "GET", url: url,
             deadlines: HTTPClientDeadlines(connect: .seconds(15), head: .seconds(15), total: .seconds(15)))
-        return try await HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next(), tls: policy).response(to: request)
+        return try await HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next(), tls: policy).response(
+            to: request)
     }
 
-    private func failure(_ server: TestServer, _ policy: TLSPolicy, host: String = "127.0.0.1") async -> HTTPClientError? {
+    private func failure(_ server: TestServer, _ policy: TLSPolicy, host: String = "127.0.0.1") async
+        -> HTTPClientError?
+    {
         do {
             _ = try await get(server, policy, host: host)
             return nil
@@ -46,7 +50,9 @@ struct TLSListenerTests {
         let wrong = try TestServer(.encrypted(files.policy("elsewhere", trustsTestCA: false)))
         for host in ["127.0.0.1", "localhost"] {
             let error = await failure(wrong, trusting, host: host)
-            #expect(error?.description.hasPrefix("x509: certificate is not valid for") == true, "\(String(describing: error))")
+            #expect(
+                error?.description.hasPrefix("x509: certificate is not valid for") == true,
+                "\(String(describing: error))")
         }
     }
 
@@ -71,7 +77,8 @@ struct TLSListenerTests {
             #expect("\(error)".contains("x509: certificate signed by unknown authority"))
         }
         for (response, reason) in [
-            ("HTTP/1.1 403 Not for you\r\n\r\n", "403 Not for you"), ("", "EOF"), ("SSH-2.0\r\n\r\n", "malformed HTTP response"),
+            ("HTTP/1.1 403 Not for you\r\n\r\n", "403 Not for you"), ("", "EOF"),
+            ("SSH-2.0\r\n\r\n", "malformed HTTP response"),
             (String(repeating: "x", count: 40_000), "response head too large"),
         ] {
             do {
@@ -102,7 +109,10 @@ struct TLSListenerTests {
         #expect(await failure(server, try files.policy("late")) != nil)
         try files.authority.issue("server only", isForClients: false).write(to: files.path, as: "servers")
         #expect(await failure(server, try files.policy("servers")) != nil)
-        #expect(try server.eventually { listener, _ in listener.rejectedHandshakesTotal == 4 && listener.connectionCount == 0 })
+        #expect(
+            try server.eventually { listener, _ in
+                listener.rejectedHandshakesTotal == 4 && listener.connectionCount == 0
+            })
         #expect(reasons.all.first == "tls: client didn't provide a certificate", "\(reasons.all)")
         #expect(try await get(server, files.policy("client")).status == 200)
     }
@@ -154,7 +164,9 @@ struct TLSListenerTests {
         let server = try TestServer(.encrypted(files.policy("server", requiresCertificate: true)), limits)
         let stalled = try (0..<70).map { _ in try server.client() }
         // A whole record with most of a large ClientHello.
-        for client in stalled { client.send([22, 3, 1, 0x38, 4, 1, 0, 0x39, 0] + [UInt8](repeating: 0, count: 0x3800)) }
+        for client in stalled {
+            client.send([22, 3, 1, 0x38, 4, 1, 0, 0x39, 0] + [UInt8](repeating: 0, count: 0x3800))
+        }
         #expect(try server.eventually { listener, _ in listener.connectionCount == 70 })
         #expect(try await get(server, policy).status == 200)
         #expect(stalled.contains { $0.isReadable }, "its turn came when another timed out")
@@ -263,7 +275,8 @@ struct TLSListenerTests {
         old.trustedCAFile = files.path + "/ca.pem"
         old.maximumVersion = .tls12
         let error = await failure(newest, try TLSPolicy(old))
-        #expect(error?.description == "remote error: tls: protocol version not supported", "\(String(describing: error))")
+        #expect(
+            error?.description == "remote error: tls: protocol version not supported", "\(String(describing: error))")
         settings.minimumVersion = .tls12
         settings.cipherSuites = [try #require(CipherSuite("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"))]
         let narrow = try TestServer(.encrypted(TLSPolicy(settings)))

@@ -26,15 +26,15 @@ final class TestCertificateFiles: Sendable {
         if let name {
             settings.certificateFile = "\(path)/\(name).pem"
             settings.keyFile = "\(path)/\(name)-key.pem"
-         }
+        }
         if trustsTestCA { settings.trustedCAFile = path + "/ca.pem" }
         settings.requiresCertificate = requiresCertificate
         return try TLSPolicy(settings)
     }
 }
 
-/// A plaintext port in front of a TLS port, so that tests that count bytes or half-close can use plain sockets. It propagates
-/// backpressure in both directions. Confined to its event loop.
+/// A plaintext port in front of a TLS port, so that tests that count bytes or half-close can use plain sockets. It
+/// propagates backpressure in both directions. Confined to its event loop.
 final class TLSTunnel: Sendable {
     let port: Int
     private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)

@@ -8,7 +8,8 @@ import Testing
 struct UnreadTests {
     private static func get(_ target: String) -> String { "GET \(target) HTTP/1.1\r\nHost: x\r\n\r\n" }
 
-    @Test("Pipelined requests wait while responses are unread, and resume once they are read", arguments: [false, true])
+    @Test(
+        "Pipelined requests wait while responses are unread, and resume once they are read", arguments: [false, true])
     func pipelinedRequestsWaitWhileResponsesAreUnread(isEncrypted: Bool) throws {
         let server = try TestServer(isEncrypted: isEncrypted)
         let client = try server.client()
@@ -48,7 +49,9 @@ struct UnreadTests {
         _ = try client.receiveResponse()
         client.send(Self.get("/hold") + String(repeating: Self.get("/a"), count: 2000))
         #expect(
-            try server.eventually { listener, responder in responder.held.count == 1 && listener.budget.usedBytes > 32 << 10 })
+            try server.eventually { listener, responder in
+                responder.held.count == 1 && listener.budget.usedBytes > 32 << 10
+            })
         let sender = BackgroundSender(client, String(repeating: Self.get("/a"), count: 200_000))
         // Block the event loop while the data arrives.
         try server.onLoop { _, _ in pause(milliseconds: 300) }
@@ -82,7 +85,9 @@ struct UnreadTests {
         withExtendedLifetime(stuck) {}
     }
 
-    @Test("A small response that the socket accepts only in part is completed before the next ones", arguments: [false, true])
+    @Test(
+        "A small response that the socket accepts only in part is completed before the next ones",
+        arguments: [false, true])
     func partlyWrittenResponseIsCompletedInOrder(isEncrypted: Bool) throws {
         let server = try TestServer(isEncrypted: isEncrypted)
         let client = try RawClient(port: server.port, receiveBytes: 4096)
@@ -119,7 +124,8 @@ struct UnreadTests {
         var isClosed = false
         var skippedSeconds = 0
         for _ in 0..<2000 where !isClosed {
-            // Add nothing to an existing backlog. The kernel may accept a little of it later, although the client reads nothing.
+            // Add nothing to an existing backlog. The kernel may accept a little of it later, although the client reads
+            // nothing.
             if try server.onLoop({ listener, _ in listener.budget.usedBytes }) == 0 {
                 writer.send(Self.get("/large-tick"))
                 _ = try writer.receiveResponse()
@@ -134,7 +140,9 @@ struct UnreadTests {
         withExtendedLifetime(stuck) {}
     }
 
-    @Test("An exhausted budget delays large responses, serves small ones and evicts stalled clients", arguments: [false, true])
+    @Test(
+        "An exhausted budget delays large responses, serves small ones and evicts stalled clients",
+        arguments: [false, true])
     func exhaustedBudgetDelaysLargeResponsesAndEvictsStalledClients(isEncrypted: Bool) throws {
         var limits = HTTPServerLimits()
         limits.maxBufferedBytes = 20_000_000
@@ -200,7 +208,9 @@ struct UnreadTests {
         #expect(isRejected)
     }
 
-    @Test("The responder is notified once of a half-close, even one that came before it registered", arguments: [false, true])
+    @Test(
+        "The responder is notified once of a half-close, even one that came before it registered",
+        arguments: [false, true])
     func responderIsNotifiedOnceOfHalfClose(isEncrypted: Bool) throws {
         let server = try TestServer(isEncrypted: isEncrypted)
         let client = try server.client()

@@ -12,7 +12,8 @@ struct LeaseMapTests {
             let copy = map
             let copied = model
             for (offset, id) in ids.enumerated() {
-                // Even rounds add, and odd ones remove a long run and every other one of the rest. The last removes all.
+                // Even rounds add, and odd ones remove a long run and every other one of the rest. The last removes
+                // all.
                 let value: Int? = round % 2 == 0 ? round : round == 5 || offset < 1200 || offset % 2 == 0 ? nil : -round
                 map[id] = value
                 model[id] = value

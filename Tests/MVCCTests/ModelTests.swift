@@ -5,7 +5,8 @@ import Testing
 @Suite("MVCC store against a naive model")
 struct ModelTests {
     @Test(
-        "Random commands produce the same outcomes, events, history and leases as the model", arguments: Soak.seeds(8, soak: 60))
+        "Random commands produce the same outcomes, events, history and leases as the model",
+        arguments: Soak.seeds(8, soak: 60))
     func randomCommandsMatchModel(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
         let commands = RandomCommands()
@@ -19,17 +20,21 @@ struct ModelTests {
             #expect(applied.outcome == model.apply(command), "\(command)")
             #expect(
                 applied.events
-                    == model.changes[before...].map { wantsPrevious ? $0 : MVCCEvent($0.state, isDeletion: $0.isDeletion) })
+                    == model.changes[before...].map {
+                        wantsPrevious ? $0 : MVCCEvent($0.state, isDeletion: $0.isDeletion)
+                    })
             #expect(store.current == model.current)
             #expect(store.table.leases.map(\.id) == model.leases.keys.sorted())
 
             let revision = Int64.random(in: max(1, store.compacted)...store.current, using: &random)
             let everything = store.find(KeyRange([], .open)) { $0.revision = revision }
             #expect(
-                everything?.keyValues.map(\.key) == model.history[Int(revision)]?.keys.sorted { $0.lexicographicallyPrecedes($1) }
+                everything?.keyValues.map(\.key)
+                    == model.history[Int(revision)]?.keys.sorted { $0.lexicographicallyPrecedes($1) }
             )
             #expect(everything?.keyValues.allSatisfy { model.history[Int(revision)]?[$0.key] == $0 } == true)
-            let history = store.table.changes(from: revision, upTo: store.current, in: KeyRange([], .open), wantsPrevious: true)
+            let history = store.table.changes(
+                from: revision, upTo: store.current, in: KeyRange([], .open), wantsPrevious: true)
             let expected = model.changes.indices.compactMap { index -> MVCCEvent? in
                 let change = model.changes[index]
                 let modified = change.state.modified

@@ -25,7 +25,9 @@ struct NaiveStore {
                 leases[lease] = nil
                 revoked.append(lease)
                 var draft = newest
-                for key in draft.filter({ $0.value.lease == lease }).keys.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
+                for key in draft.filter({ $0.value.lease == lease }).keys.sorted(by: {
+                    $0.lexicographicallyPrecedes($1)
+                }) {
                     remove(key, &draft)
                 }
                 commit(draft)
@@ -103,7 +105,9 @@ struct NaiveStore {
                 return (states.isEmpty ? [KeyValue(key: [])] : states).allSatisfy { Self.holds(compare, $0) }
             }
             var results: [OperationResult] = []
-            for operation in succeeded ? txn.success : txn.failure { results.append(run(operation, &draft, before: before)) }
+            for operation in succeeded ? txn.success : txn.failure {
+                results.append(run(operation, &draft, before: before))
+            }
             return .txn(succeeded: succeeded, results)
         }
     }
@@ -115,7 +119,8 @@ struct NaiveStore {
         case .created(let expected): order = (state.created - expected).signum()
         case .modified(let expected): order = (state.modified - expected).signum()
         case .lease(let expected): order = (state.lease - expected).signum()
-        case .value(let expected): order = state.value == expected ? 0 : state.value.lexicographicallyPrecedes(expected) ? -1 : 1
+        case .value(let expected):
+            order = state.value == expected ? 0 : state.value.lexicographicallyPrecedes(expected) ? -1 : 1
         }
         switch compare.relation {
         case .equal: return order == 0

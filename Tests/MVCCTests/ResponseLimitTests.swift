@@ -20,7 +20,10 @@ struct ResponseLimitTests {
         byVersion.limit = 9
         byValue.target = .value
         let single = Operation.txn(Txn(success: Array(repeating: .range(RangeRequest(KeyRange([1]))), count: 3)))
-        return [.range(RangeRequest(all)), .range(byVersion), .range(byValue), .txn(Txn(success: [single, single, single]))]
+        return [
+            .range(RangeRequest(all)), .range(byVersion), .range(byValue),
+            .txn(Txn(success: [single, single, single])),
+        ]
     }
 
     @Test func oversizedResponseDoesNotAffectWrites() {
@@ -39,7 +42,9 @@ struct ResponseLimitTests {
             let dropped = limited.apply(command, maxResponseBytes: 5000)
             let complete = unlimited.apply(command)
             #expect(dropped.outcome == .success(.responseTooLarge) && complete.outcome != dropped.outcome)
-            #expect(dropped.events == complete.events && limited.table == unlimited.table && limited.current == unlimited.current)
+            #expect(
+                dropped.events == complete.events && limited.table == unlimited.table
+                    && limited.current == unlimited.current)
         }
     }
 
@@ -48,8 +53,10 @@ struct ResponseLimitTests {
         let deletes = (1...10).map { (key: UInt8) in Operation.delete(DeleteRequest(KeyRange([key]))) }
         for operations in [puts, deletes] {
             var store = store
-            let events = store.apply(.operation(.txn(Txn(success: operations))), wantsPrevious: true, maxResponseBytes: 2500)
-                .events
+            let events = store.apply(
+                .operation(.txn(Txn(success: operations))), wantsPrevious: true, maxResponseBytes: 2500
+            )
+            .events
             #expect(events.map(\.lacksPrevious) == (1...10).map { $0 > 3 })
         }
     }

@@ -69,7 +69,10 @@ struct StoreTests {
         for value in ["1", "2", "3"] { store.run(.put("a", value)) }
         store.run(.delete("a"))
         let range = KeyRange(prefix: "a")
-        #expect((1...5).map { revision in store.list(range) { $0.revision = revision } } == [[], ["a=1"], ["a=2"], ["a=3"], []])
+        #expect(
+            (1...5).map { revision in store.list(range) { $0.revision = revision } } == [
+                [], ["a=1"], ["a=2"], ["a=3"], [],
+            ])
         #expect(store.read(.range(range) { $0.revision = 6 }) == .failure(.futureRevision))
         #expect(store.apply(.compact(revision: 6)).outcome == .failure(.futureRevision))
         #expect(store.apply(.compact(revision: 0)).outcome == .failure(.compacted))
@@ -102,14 +105,18 @@ struct StoreTests {
                 $0.isKeysOnly = true
             }?.keyValues.map { String(decoding: $0.key.suffix(1), as: UTF8.self) }.joined()
         }
-        #expect(order(.key, .none) == "abc" && order(.key, .descending) == "cba" && order(.key, .descending, limit: 1) == "c")
+        #expect(
+            order(.key, .none) == "abc" && order(.key, .descending) == "cba"
+                && order(.key, .descending, limit: 1) == "c")
         #expect(order(.version, .none) == "bca" && order(.version, .descending) == "acb")
         #expect(order(.created, .ascending) == "bac" && order(.created, .descending, limit: 2) == "ca")
         #expect(order(.modified, .ascending) == "bac")
         #expect(order(.value, .ascending) == "cab" && order(.value, .descending, limit: 1) == "b")
 
         let limited = store.find(range) { $0.limit = 2 }
-        #expect(limited?.count == 3 && limited?.hasMore == true && limited?.keyValues.map(\.value) == [bytes("k"), bytes("m")])
+        #expect(
+            limited?.count == 3 && limited?.hasMore == true
+                && limited?.keyValues.map(\.value) == [bytes("k"), bytes("m")])
         let bounded = store.find(range) {
             $0.minModified = 6
             $0.limit = 1
@@ -122,14 +129,16 @@ struct StoreTests {
         }
         #expect(counted?.count == 3 && counted?.hasMore == false && counted?.keyValues == [])
         #expect(
-            store.find(KeyRange("s/b", to: "s/b")) == RangeResult() && store.find(KeyRange("s/c", to: "s/a")) == RangeResult())
+            store.find(KeyRange("s/b", to: "s/b")) == RangeResult()
+                && store.find(KeyRange("s/c", to: "s/a")) == RangeResult())
         #expect(store.find(KeyRange("s/b", to: "\0"))?.count == 2)
     }
 
     @Test("Revoking leases deletes their keys at one revision per lease")
     mutating func revokeDeletesKeysAtOneRevisionPerLease() {
         for lease in [3, 2, 1] as [Int64] {
-            #expect(store.apply(.grant(lease: lease, seconds: 60)).outcome == .success(.granted(lease: lease, seconds: 60)))
+            #expect(
+                store.apply(.grant(lease: lease, seconds: 60)).outcome == .success(.granted(lease: lease, seconds: 60)))
         }
         #expect(store.apply(.grant(lease: 1, seconds: 10)).outcome == .failure(.leaseExists))
         for key in ["c", "a", "b"] { store.run(.put(key, lease: 1)) }

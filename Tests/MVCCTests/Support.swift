@@ -23,7 +23,9 @@ extension Operation {
         return .put(request)
     }
 
-    static func delete(_ key: String, to end: String? = nil) -> Operation { .delete(DeleteRequest(KeyRange(key, to: end))) }
+    static func delete(_ key: String, to end: String? = nil) -> Operation {
+        .delete(DeleteRequest(KeyRange(key, to: end)))
+    }
 
     static func range(_ range: KeyRange, _ change: (inout RangeRequest) -> Void = { _ in }) -> Operation {
         var request = RangeRequest(range)

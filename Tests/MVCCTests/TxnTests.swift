@@ -37,14 +37,17 @@ struct TxnTests {
         for subject in [.version(0), .created(0), .modified(0), .lease(0)] as [Compare.Subject] {
             #expect(holds(Self.compare("a", .equal, subject)))
             #expect(
-                holds(Compare(KeyRange(prefix: "a"), .equal, subject)) && holds(Compare(KeyRange("b", to: "a"), .equal, subject)))
+                holds(Compare(KeyRange(prefix: "a"), .equal, subject))
+                    && holds(Compare(KeyRange("b", to: "a"), .equal, subject)))
             #expect(!holds(Self.compare("a", .notEqual, subject)))
         }
         for relation in [.equal, .greater, .less, .notEqual] as [Compare.Relation] {
             #expect(!holds(Self.compare("a", relation, .value([]))))
         }
         store.run(.put("a", "m"))
-        #expect(holds(Self.compare("a", .greater, .value(bytes("l")))) && holds(Self.compare("a", .less, .value(bytes("ma")))))
+        #expect(
+            holds(Self.compare("a", .greater, .value(bytes("l"))))
+                && holds(Self.compare("a", .less, .value(bytes("ma")))))
         #expect(holds(Self.compare("a", .greater, .modified(1))) && !holds(Self.compare("a", .less, .version(1))))
         store.run(.put("ab", "n"))
         #expect(
@@ -55,7 +58,8 @@ struct TxnTests {
     @Test("Nested transactions compare against the state before the outer one")
     mutating func nestedComparesSeeStateBeforeOuterTxn() {
         let inner = Txn(
-            compares: [Self.compare("n", .equal, .version(1))], success: [.put("m", "then")], failure: [.put("m", "else")])
+            compares: [Self.compare("n", .equal, .version(1))], success: [.put("m", "then")],
+            failure: [.put("m", "else")])
         store.run(.txn(Txn(success: [.put("n"), .txn(inner), .txn(Txn(success: [.txn(inner)]))])))
         #expect(store.list(KeyRange("m")) == ["m=else"])
         store.run(.txn(Txn(success: [.delete("n"), .txn(inner)])))
@@ -85,10 +89,13 @@ struct TxnTests {
     func skippingRangesDoesNotAffectWrites() {
         var awaited = MemoryStore()
         var other = MemoryStore()
-        let txn = Operation.txn(Txn(success: [.range(KeyRange("a")), .put("a", "1"), .range(KeyRange("a")), .delete("b")]))
+        let txn = Operation.txn(
+            Txn(success: [.range(KeyRange("a")), .put("a", "1"), .range(KeyRange("a")), .delete("b")]))
         let withRanges = awaited.apply(.operation(txn))
         let withoutRanges = other.apply(.operation(txn), wantsRanges: false)
-        #expect(awaited.table == other.table && awaited.current == other.current && withRanges.events == withoutRanges.events)
+        #expect(
+            awaited.table == other.table && awaited.current == other.current
+                && withRanges.events == withoutRanges.events)
         guard case .success(.operation(.txn(true, let found))) = withRanges.outcome,
             case .success(.operation(.txn(true, let none))) = withoutRanges.outcome
         else {

@@ -15,7 +15,9 @@ private final class CountingTable: MVCCTable {
         return table.state(of: key, at: revision, withValue: withValue)
     }
 
-    func scan(_ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (BorrowedKeyValue) -> Bool)
+    func scan(
+        _ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (BorrowedKeyValue) -> Bool
+    )
         -> KeyRange?
     {
         if withValues { valueReads += 1 }
@@ -60,7 +62,9 @@ struct ValueTests {
         #expect(store.table.scannedKeys == 1)
     }
 
-    @Test("Count-only and keys-only ranges load no values, even with a limit, order, filter or past revision", arguments: ranges)
+    @Test(
+        "Count-only and keys-only ranges load no values, even with a limit, order, filter or past revision",
+        arguments: ranges)
     func countAndKeysOnlyRangesLoadNoValues(range: KeyRange) throws {
         var requests = [RangeRequest](repeating: RangeRequest(range), count: 6)
         requests[1].limit = 1

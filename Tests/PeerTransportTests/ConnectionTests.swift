@@ -196,10 +196,15 @@ struct ConnectionTests {
         let one = try TestMember(1)
         let two = try TestMember(2)
         try one.setPeers([
-            (two.id, ["https://127.0.0.1:\(two.port)", "nonsense", "http://127.0.0.1:1", "http://localhost:\(two.port)"])
+            (
+                two.id,
+                ["https://127.0.0.1:\(two.port)", "nonsense", "http://127.0.0.1:1", "http://localhost:\(two.port)"]
+            )
         ])
         #expect(try one.isConnected(two))
-        let unusable = try one.onLoop { $0.record.logEvents.count { if case .unusableURL = $0 { true } else { false } } }
+        let unusable = try one.onLoop {
+            $0.record.logEvents.count { if case .unusableURL = $0 { true } else { false } }
+        }
         // One log line per minute and peer.
         #expect(unusable == 1)
     }
@@ -235,8 +240,11 @@ struct ConnectionTests {
         var limiter = LogRateLimiter()
         let active = PeerLogEvent.active(MemberID(1))
         let other = PeerLogEvent.active(MemberID(2))
-        let attempts = [(active, 0), (active, 59), (other, 1), (.misdirected(MemberID(1)), 1), (active, 60), (active, 61)]
-        #expect(attempts.map { limiter.shouldLog($0.0, at: $0.1, seconds: 60) } == [true, false, true, true, true, false])
+        let attempts = [
+            (active, 0), (active, 59), (other, 1), (.misdirected(MemberID(1)), 1), (active, 60), (active, 61),
+        ]
+        #expect(
+            attempts.map { limiter.shouldLog($0.0, at: $0.1, seconds: 60) } == [true, false, true, true, true, false])
         limiter.reset(MemberID(1))
         #expect([active, other].map { limiter.shouldLog($0, at: 61, seconds: 60) } == [true, true])
         let passed = (10...2000).count { limiter.shouldLog(.active(MemberID($0)), at: 62, seconds: 60) }

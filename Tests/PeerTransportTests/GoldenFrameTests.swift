@@ -16,13 +16,15 @@ struct GoldenFrameTests {
     private let message = heartbeat(1, from: MemberID(1), to: MemberID(2))
     private let header = SnapshotHeader(
         position: LogPosition(index: 300, term: 2), term: 5,
-        configuration: Configuration(voters: [MemberID(1), MemberID(2)], learners: [MemberID(3)]), stateHash: "ab12", bytes: 9)
+        configuration: Configuration(voters: [MemberID(1), MemberID(2)], learners: [MemberID(3)]), stateHash: "ab12",
+        bytes: 9)
     private let snapshot = Array("123456789".utf8)
 
     private var frames: [String: [UInt8]] {
         var frames: [String: ByteBuffer] = [:]
         for purpose in Golden.numbers(of: Handshake.Purpose.self).compactMap(Handshake.Purpose.init) {
-            frames["handshake, \(purpose)"] = Frame.wrap(.handshake, Handshake(purpose, from: identity, to: MemberID(2)).encode)
+            frames["handshake, \(purpose)"] = Frame.wrap(
+                .handshake, Handshake(purpose, from: identity, to: MemberID(2)).encode)
         }
         var imported = Handshake(.messages, from: identity, to: MemberID(2))
         imported.importID = 7
@@ -30,12 +32,14 @@ struct GoldenFrameTests {
         let reasons = Golden.numbers(of: HandshakeRejection.Reason.self).map { HandshakeRejection.Reason(rawValue: $0) }
         for reason in reasons + [nil] {
             let reply = HandshakeReply(
-                handshake: Handshake(.messages, from: identity, to: MemberID(2)), rejection: reason.map { .init($0, "no") })
+                handshake: Handshake(.messages, from: identity, to: MemberID(2)),
+                rejection: reason.map { .init($0, "no") })
             #expect(HandshakeReply(reply.frame) == reply)
             frames["handshake reply, " + (reason.map { "\($0)" } ?? "accepted")] = Frame.wrap(reply.frame)
         }
         for source in Golden.numbers(of: ClockReading.Source.self).compactMap(ClockReading.Source.init) {
-            frames["time, \(source)"] = Frame.wrap(.time, ClockReading(source, term: 4, systemTime: 1, ttlTime: 2, time: 3).write)
+            frames["time, \(source)"] = Frame.wrap(
+                .time, ClockReading(source, term: 4, systemTime: 1, ttlTime: 2, time: 3).write)
         }
         var body = ByteWriter()
         PeerMessageCodec.encode(message, into: &body)
@@ -89,7 +93,9 @@ struct GoldenFrameTests {
             "addresses", "time, leader", "disk space", "messages", "first part", "last part", "ping", on: client,
             expecting: "pong")
         #expect(try member.eventually { $0.record.messages.count == 2 })
-        let (messages, times, events) = try member.onLoop { ($0.record.messages, $0.record.receivedTimes, $0.record.events) }
+        let (messages, times, events) = try member.onLoop {
+            ($0.record.messages, $0.record.receivedTimes, $0.record.events)
+        }
         #expect(messages == [message, message])
         #expect(times == [3])
         #expect(events.contains(PeerEvent.diskSpaceAvailable(MemberID(1))))

@@ -32,7 +32,8 @@ struct HostileTests {
                 .messages,
                 [
                     frame(of: [
-                        heartbeat(1, from: MemberID(1), to: server.id), append(1, bytes: 60, from: MemberID(1), to: server.id),
+                        heartbeat(1, from: MemberID(1), to: server.id),
+                        append(1, bytes: 60, from: MemberID(1), to: server.id),
                     ]),
                     Frame.wrap(.ping) { $0.write(UInt64(5)) },
                 ]),
@@ -40,7 +41,8 @@ struct HostileTests {
                 .snapshot,
                 [
                     Frame.wrap(.snapshotHeader) { header.encode(into: &$0) },
-                    Frame.wrap([FrameKind.snapshotChunk.rawValue] + chunk), Frame.wrap(.snapshotEnd) { end.encode(into: &$0) },
+                    Frame.wrap([FrameKind.snapshotChunk.rawValue] + chunk),
+                    Frame.wrap(.snapshotEnd) { end.encode(into: &$0) },
                 ]),
             Array("GET /members HTTP/1.1\r\nHost: x\r\n\r\n".utf8),
             Array("POST /raft HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nabcde".utf8),
@@ -48,7 +50,8 @@ struct HostileTests {
     }
 
     /// The seed appears in the test's name, so a failure can be reproduced.
-    @Test("Mutated streams do no harm, and HTTP is still served", arguments: [1, 2, 3, UInt64.random(in: 4...UInt64.max)])
+    @Test(
+        "Mutated streams do no harm, and HTTP is still served", arguments: [1, 2, 3, UInt64.random(in: 4...UInt64.max)])
     func mutatedStreamsDoNoHarm(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         let directory = TransferDirectory()
@@ -106,7 +109,10 @@ struct HostileTests {
             (Array(Frame.wrap([4, 1]).readableBytesView), "malformed ping frame"),
             (Array(Frame.wrap([10, 1]).readableBytesView), "malformed time frame"),
             (Array(Frame.wrap([11]).readableBytesView), "malformed addresses frame"),
-            (Array(Frame.wrap([11, 17] + [UInt8](repeating: 0, count: 17)).readableBytesView), "malformed addresses frame"),
+            (
+                Array(Frame.wrap([11, 17] + [UInt8](repeating: 0, count: 17)).readableBytesView),
+                "malformed addresses frame"
+            ),
             (Array(Frame.wrap([11, 1, 5, 65]).readableBytesView), "malformed addresses frame"),
             (Array(Frame.wrap([11, 1, 1, 65, 0]).readableBytesView), "malformed addresses frame"),
         ] as [([UInt8], String)])

@@ -23,7 +23,8 @@ struct MessageTests {
 
         let sent = try one.onLoop { $0.links.statistics }
         #expect(sent.map(\.member) == [two.id])
-        #expect(sent.first?.messagesSent == 200 && sent.first?.messagesReceived == 200 && sent.first?.messagesDropped == 0)
+        #expect(
+            sent.first?.messagesSent == 200 && sent.first?.messagesReceived == 200 && sent.first?.messagesDropped == 0)
         #expect(sent.first?.hasIncoming == true && sent.first?.connectedFor != nil && sent.first?.connectsTotal == 1)
         // Messages of one tick share a frame; sent singly, each needs its own frame header.
         let other = try two.onLoop { $0.links.statistics }
@@ -52,7 +53,8 @@ struct MessageTests {
             state.links.broadcastTime()
         }
         #expect(try two.eventually { $0.record.receivedTimes.contains(8) })
-        #expect(try one.onLoop { $0.record.receivedTimes.isEmpty }, "a member that is not the time source sends no time")
+        #expect(
+            try one.onLoop { $0.record.receivedTimes.isEmpty }, "a member that is not the time source sends no time")
     }
 
     @Test("A 10 MiB entry and many 1 MiB entries arrive in order")
@@ -89,7 +91,9 @@ struct MessageTests {
         #expect(try client.performHandshake(.messages, as: 1, to: two)?.rejection == nil)
         let good = heartbeat(1, from: MemberID(1), to: two.id)
         client.send(
-            frame(of: [heartbeat(2, from: MemberID(3), to: two.id), good, heartbeat(3, from: MemberID(1), to: MemberID(3))]))
+            frame(of: [
+                heartbeat(2, from: MemberID(3), to: two.id), good, heartbeat(3, from: MemberID(1), to: MemberID(3)),
+            ]))
         #expect(try two.eventually { !$0.record.messages.isEmpty })
         #expect(try two.onLoop { $0.record.messages } == [good])
         #expect(try two.onLoop { $0.record.logEvents } == [.misdirected(MemberID(1))])

@@ -48,7 +48,8 @@ struct PeerHandshakeTests {
     @Test(
         "Every rejection reason reaches the dialing side",
         arguments: [
-            HandshakeRejection(.senderNotFound, "error sender not found"), HandshakeRejection(.incompatibleVersion, "too old"),
+            HandshakeRejection(.senderNotFound, "error sender not found"),
+            HandshakeRejection(.incompatibleVersion, "too old"),
             HandshakeRejection(.other, "no"),
         ])
     func rejectionReasonReachesDialer(rejection: HandshakeRejection) throws {
@@ -120,7 +121,9 @@ struct PeerHandshakeTests {
         try server.accept().replyToHandshake(as: MemberID(2))
         #expect(try one.eventually { $0.links.isConnected(MemberID(2)) })
         _ = silent
-        #expect(try one.onLoop { $0.record.logEvents.first } == .answeredWithHTTP(MemberID(2), url: server.url, mayBeEtcd: false))
+        #expect(
+            try one.onLoop { $0.record.logEvents.first }
+                == .answeredWithHTTP(MemberID(2), url: server.url, mayBeEtcd: false))
     }
 
     @Test("Handshake, reply, frame, snapshot header and end match their golden bytes")
@@ -131,7 +134,8 @@ struct PeerHandshakeTests {
         let handshake = Handshake(.snapshot, from: identity, to: MemberID(2))
         let handshakeHex =
             "0202" + "0201000000000000" + "0100000000000000" + "0200000000000000" + "06332e342e3233" + "05312e302e3001"
-        #expect(String(decoding: Handshake.preface, as: UTF8.self) == "ETCLITE/PEER/1\r\n" && Handshake.preface.count == 16)
+        #expect(
+            String(decoding: Handshake.preface, as: UTF8.self) == "ETCLITE/PEER/1\r\n" && Handshake.preface.count == 16)
         let frame = Frame.wrap(.handshake) { handshake.encode(into: &$0) }
         #expect(hex(frame) == "29000000" + "c107cbca" + "01" + handshakeHex)
         let rejection = HandshakeRejection(.senderRemoved, "gone")
@@ -149,7 +153,8 @@ struct PeerHandshakeTests {
             configuration: Configuration(voters: [1, 2].map { MemberID($0) }),
             stateHash: "ab", bytes: 7)
         let headerHex =
-            "01" + "ac0202" + "05" + "0700000000000000" + "026162" + "02" + "0100000000000000" + "0200000000000000" + "00"
+            "01" + "ac0202" + "05" + "0700000000000000" + "026162" + "02" + "0100000000000000" + "0200000000000000"
+            + "00"
         var writer = ByteWriter()
         header.encode(into: &writer)
         #expect(writer.bytes == bytes(headerHex))

@@ -38,7 +38,10 @@ struct PeerSendQueueTests {
         #expect(queue.messages == 6 && queue.hasBulk)
         let frames = frames(&queue)
         #expect(queue.bytes == 0 && queue.messages == 0)
-        #expect(frames.first.map { PeerMessageCodec.decode($0.bytes, from: 1) } == small + [heartbeat(8, from: one, to: two)])
+        #expect(
+            frames.first.map { PeerMessageCodec.decode($0.bytes, from: 1) } == small + [
+                heartbeat(8, from: one, to: two)
+            ])
         var parts = PartAssembler()
         var received: [PeerMessage] = []
         for frame in frames.dropFirst() {
@@ -67,7 +70,9 @@ struct PeerSendQueueTests {
             }
         }
         for _ in 0..<9 {
-            if case .incomplete = input.append([kind, 0] + [UInt8](repeating: 1, count: 100), maxBytes: 1000) { continue }
+            if case .incomplete = input.append([kind, 0] + [UInt8](repeating: 1, count: 100), maxBytes: 1000) {
+                continue
+            }
         }
         guard case .invalid = input.append([kind, 0] + [UInt8](repeating: 1, count: 100), maxBytes: 1000) else {
             Issue.record("the size limit was not enforced")
@@ -191,7 +196,10 @@ struct ReentranceTests {
             }
             state.links.flush()
         }
-        #expect(try one.eventually { state in state.record.events.contains { if case .linkLost = $0 { true } else { false } } })
+        #expect(
+            try one.eventually { state in
+                state.record.events.contains { if case .linkLost = $0 { true } else { false } }
+            })
         #expect(try two.onLoop { $0.record.messageCount } >= 1)
         #expect(try two.eventually { !$0.links.isConnected(first) })
     }

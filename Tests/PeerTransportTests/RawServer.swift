@@ -55,7 +55,8 @@ extension RawClient {
         var reader = ByteReader(try frame(), from: 1)
         guard let handshake = Handshake(from: &reader) else { throw RawClientError(text: "expected a handshake") }
         let identity = PeerIdentity(
-            cluster: ClusterID(cluster), member: member, program: .init(release: "1.0.0", etcdVersion: "3.4.23", latestFormat: 1))
+            cluster: ClusterID(cluster), member: member,
+            program: .init(release: "1.0.0", etcdVersion: "3.4.23", latestFormat: 1))
         var reply = Handshake(handshake.purpose, from: identity, to: handshake.from)
         change(&reply)
         send(Frame.wrap(HandshakeReply(handshake: reply, rejection: rejection).frame))

@@ -26,16 +26,21 @@ struct ReverseConnectionTests {
         let bytes = [UInt8](repeating: 7, count: 600_000)
         let source = CopySource(size: UInt64(bytes.count), read: { Array(bytes[Int($0)..<Int($0) + $1]) }, close: {})
         let header = SnapshotHeader(
-            position: LogPosition(index: 3, term: 2), term: 5, configuration: Configuration(voters: [id]), stateHash: "ab")
-        try one.onLoop { state in state.links.sendSnapshot(to: id, header, source: source) { state.record.outcomes.append($0) } }
+            position: LogPosition(index: 3, term: 2), term: 5, configuration: Configuration(voters: [id]),
+            stateHash: "ab")
+        try one.onLoop { state in
+            state.links.sendSnapshot(to: id, header, source: source) { state.record.outcomes.append($0) }
+        }
         #expect(try one.eventually { $0.record.outcomes == [.delivered] })
         let path = try #require(try two.onLoop { $0.record.snapshots.first?.path })
         #expect(TransferDirectory.read(path) == bytes)
     }
 
-    private func offer(_ purpose: Handshake.Purpose, to member: TestMember, cluster: UInt64 = 0xc1) throws -> RawClient {
+    private func offer(_ purpose: Handshake.Purpose, to member: TestMember, cluster: UInt64 = 0xc1) throws -> RawClient
+    {
         let identity = PeerIdentity(
-            cluster: ClusterID(cluster), member: id, program: .init(release: "1.0.0", etcdVersion: "3.5.0", latestFormat: 1))
+            cluster: ClusterID(cluster), member: id,
+            program: .init(release: "1.0.0", etcdVersion: "3.5.0", latestFormat: 1))
         let client = try member.client()
         client.send(Handshake.preface)
         client.send(Frame.wrap(.handshake, Handshake(purpose, from: identity, to: member.id).encode))

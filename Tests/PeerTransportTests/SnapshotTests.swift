@@ -29,7 +29,8 @@ struct SnapshotTests {
         try send(source, header, from: one, to: member)
     }
 
-    private func send(_ source: CopySource, _ header: SnapshotHeader, from one: TestMember, to member: MemberID) throws {
+    private func send(_ source: CopySource, _ header: SnapshotHeader, from one: TestMember, to member: MemberID) throws
+    {
         try one.onLoop { state in
             let record = state.record
             state.links.sendSnapshot(to: member, header, source: source) { record.outcomes.append($0) }
@@ -97,12 +98,15 @@ struct SnapshotTests {
         #expect(try outcome(one) == .rejected("too old"))
         try two.onLoop { $0.record.offerRejection = nil }
         try send(
-            CopySource(size: 1, read: { _, _ in throw TransferFileError("unreadable") }, close: {}), header, from: one, to: two.id
+            CopySource(size: 1, read: { _, _ in throw TransferFileError("unreadable") }, close: {}), header, from: one,
+            to: two.id
         )
         #expect(try outcome(one, 2) == .failed("unreadable"))
         try send(path, from: one, to: MemberID(9))
         #expect(try outcome(one, 3) == .failed("no URL is known for member 9"))
-        try two.onLoop { $0.record.rejections[MemberID(1)] = HandshakeRejection(.senderNotFound, "error sender not found") }
+        try two.onLoop {
+            $0.record.rejections[MemberID(1)] = HandshakeRejection(.senderNotFound, "error sender not found")
+        }
         try send(path, from: one, to: two.id)
         #expect(try outcome(one, 4) == .failed("error sender not found"))
         // The receiver keeps the file of the unreadable snapshot until its sender can no longer resume.
@@ -260,7 +264,8 @@ struct SnapshotTests {
     }
 
     @Test(
-        "A receiver keeps what it has for a sender that resumes, even before it has noticed the break", arguments: [true, false])
+        "A receiver keeps what it has for a sender that resumes, even before it has noticed the break",
+        arguments: [true, false])
     func receiverKeepsDataForResumingSender(isBreakNoticed: Bool) throws {
         let (_, two) = try pair()
         let first = try offer(4, to: two)
@@ -279,7 +284,8 @@ struct SnapshotTests {
         second.send(chunk([3, 4]))
         second.send(end(4, checksum.value))
         #expect(try second.frame() == SnapshotReply.frame(nil))
-        #expect(TransferDirectory.read(try #require(try two.onLoop { $0.record.snapshots.first }).path) == [1, 2, 3, 4])
+        #expect(
+            TransferDirectory.read(try #require(try two.onLoop { $0.record.snapshots.first }).path) == [1, 2, 3, 4])
         withExtendedLifetime(first) {}
     }
 

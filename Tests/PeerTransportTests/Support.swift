@@ -65,7 +65,8 @@ final class TestMember: Sendable {
     init(
         _ id: UInt64, cluster: UInt64 = 0xc1, port: Int = 0, limits: PeerLimits = PeerLimits(),
         http: HTTPServerLimits = .init(),
-        directory: String? = nil, offersConnections: Bool = false, tls: TLSPolicy = .system, security: PortSecurity = .plaintext
+        directory: String? = nil, offersConnections: Bool = false, tls: TLSPolicy = .system,
+        security: PortSecurity = .plaintext
     ) throws {
         // A fake peer would mistake a reverse connection for the one that it expects.
         var adjusted = limits

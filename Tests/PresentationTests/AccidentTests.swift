@@ -8,13 +8,17 @@ import Testing
 final class AccidentTests: ObjectHistory {
     private let ready = #"{"conditions":[{"type":"Ready","status":"True"}]}"#
 
-    private var bursts: [[String]] { DeletionSelection().bursts(in: log.deletions()).map { $0.deletions.map(\.root.key.name) } }
+    private var bursts: [[String]] {
+        DeletionSelection().bursts(in: log.deletions()).map { $0.deletions.map(\.root.key.name) }
+    }
 
     private func target(_ path: String) throws -> KeyState? { try plan().plan[key(path)]?.target.state }
 
     private func shortfalls() throws -> [String] {
         let (plan, cluster) = try plan()
-        return try WorkloadCheck(accident(), plan).shortfalls(of: plan, in: cluster).map { "\($0.key.name) \($0.deficit)" }
+        return try WorkloadCheck(accident(), plan).shortfalls(of: plan, in: cluster).map {
+            "\($0.key.name) \($0.deficit)"
+        }
     }
 
     private func interruptedJobs() throws -> [String] {
@@ -49,7 +53,9 @@ final class AccidentTests: ObjectHistory {
         #expect(try accident().namesakes.map(\.node.metadata?.uid) == ["revoked"])
     }
 
-    @Test(arguments: [false, true]) func helmReleaseReturnsWithoutItsMarkAndHoldsItsBurstTogether(isEncrypted: Bool) throws {
+    @Test(arguments: [false, true]) func helmReleaseReturnsWithoutItsMarkAndHoldsItsBurstTogether(isEncrypted: Bool)
+        throws
+    {
         let releases = [1, 2].map { "secrets/n/sh.helm.release.v1.shop.v\($0)" }
         func set(_ number: Int, _ status: String) {
             isEncrypted
@@ -160,7 +166,9 @@ final class AccidentTests: ObjectHistory {
     @Test func podThatCanEndWaitsWithItsDependentsUntilItsOldContainersAreGone() throws {
         put("minions/host")
         put("configmaps/n/owned", owners: ["task"])
-        for marked in [false, true] { put("pods/n/task", marked: marked, spec: #"{"nodeName":"host","restartPolicy":"Never"}"#) }
+        for marked in [false, true] {
+            put("pods/n/task", marked: marked, spec: #"{"nodeName":"host","restartPolicy":"Never"}"#)
+        }
         seconds += 30
         delete("pods/n/task", "configmaps/n/owned")
         var (plan, cluster) = try plan("task")
@@ -188,7 +196,8 @@ final class AccidentTests: ObjectHistory {
         delete("pods/n/done", "pods/other/done", "pods/n/pod", "deployments/n/web")
         var selection = DeletionSelection()
         selection.namespace = "n"
-        let line = "Left out as routine: 2 objects (2 pods). If you need one, such as pods done -n n, undelete it by name."
+        let line =
+            "Left out as routine: 2 objects (2 pods). If you need one, such as pods done -n n, undelete it by name."
         #expect(try accident(in: selection).routine.routineLines == [line])
     }
 
@@ -219,7 +228,9 @@ final class AccidentTests: ObjectHistory {
             "configmaps/kube-system/coredns", "serviceaccounts/n/robot", "serviceaccounts/kube-system/ci",
         ]
         func create(_ age: String) {
-            for path in paths { write(path, #"{"apiVersion":"v1","kind":"K","metadata":{"uid":"\#(age)-\#(key(path).name)"}}"#) }
+            for path in paths {
+                write(path, #"{"apiVersion":"v1","kind":"K","metadata":{"uid":"\#(age)-\#(key(path).name)"}}"#)
+            }
         }
         create("old")
         put("namespaces/kube-system")
@@ -274,7 +285,10 @@ final class AccidentTests: ObjectHistory {
     }
 
     @Test(arguments: [
-        ("minions/", #"{"podCIDR":"10.244.1.0/24"}"#, #"{"podCIDRs":["10.244.0.0/23"]}"#, #"{"podCIDR":"10.244.2.0/23"}"#),
+        (
+            "minions/", #"{"podCIDR":"10.244.1.0/24"}"#, #"{"podCIDRs":["10.244.0.0/23"]}"#,
+            #"{"podCIDR":"10.244.2.0/23"}"#
+        ),
         ("minions/", #"{"podCIDRs":["fd00:1::/64"]}"#, #"{"podCIDR":"fd00:1:0::/80"}"#, #"{"podCIDR":"fd00:2::/64"}"#),
         ("services/specs/n/", #"{"clusterIP":"10.0.0.7"}"#, #"{"clusterIP":"10.0.0.7"}"#, #"{"clusterIP":"None"}"#),
     ])

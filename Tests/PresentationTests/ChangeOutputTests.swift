@@ -11,7 +11,8 @@ struct ChangeOutputTests {
 
     private func change(_ before: KeyState?, _ after: KeyState?, key: [UInt8] = bytes("/a")) -> KeyChange {
         KeyChange(
-            space: .v3, key: key, index: 9, revision: 3, time: 1_500_000_000, user: bytes("ann"), client: bytes("10.0.0.7"),
+            space: .v3, key: key, index: 9, revision: 3, time: 1_500_000_000, user: bytes("ann"),
+            client: bytes("10.0.0.7"),
             action: after == nil ? .delete : .put, before: before, after: after)
     }
 
@@ -45,9 +46,13 @@ struct ChangeOutputTests {
     }
 
     @Test func queryBeyondTheHistoryNamesTheWindowsAndTheGap() {
-        func at(_ index: UInt64) -> HistoryPosition { HistoryPosition(index: index, time: 0, revision: 1, keysIndex: 0) }
-        let message = HistoryError.notRetained([.init(start: at(5), end: at(8)), .init(start: at(20), end: at(30))]).message
-        #expect(message.contains("index 5 (revision 1) to index 8 (revision 1), then a gap after index 8, then index 20"))
+        func at(_ index: UInt64) -> HistoryPosition {
+            HistoryPosition(index: index, time: 0, revision: 1, keysIndex: 0)
+        }
+        let message = HistoryError.notRetained([.init(start: at(5), end: at(8)), .init(start: at(20), end: at(30))])
+            .message
+        #expect(
+            message.contains("index 5 (revision 1) to index 8 (revision 1), then a gap after index 8, then index 20"))
         #expect(HistoryError.notRetained([]).message.contains("--history-retention"))
     }
 }
@@ -80,6 +85,8 @@ struct PrefixUsageTests {
                 1.5 kB    49%   297  (other)
                 3.0 kB   100%   300  (total)
                 """)
-        #expect(usage.report.json.line.hasPrefix(#"{"prefix":"","keys":300,"bytes":2985,"groups":[{"prefix":"150/","keys":3,"#))
+        #expect(
+            usage.report.json.line.hasPrefix(
+                #"{"prefix":"","keys":300,"bytes":2985,"groups":[{"prefix":"150/","keys":3,"#))
     }
 }

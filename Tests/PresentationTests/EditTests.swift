@@ -13,7 +13,8 @@ struct EditTests {
     init() { store.changes = [] }
 
     private func put(
-        _ body: String, by managers: KeyValuePairs<String, String> = [:], at path: String = "configmaps/n/c", kind: String = "K",
+        _ body: String, by managers: KeyValuePairs<String, String> = [:], at path: String = "configmaps/n/c",
+        kind: String = "K",
         uid: String = "u", metadata: String = ""
     ) {
         let entries = managers.map { name, fields in
@@ -24,10 +25,14 @@ struct EditTests {
         store.write(path, text.replacing("'", with: "\""))
     }
 
-    private func log(_ selection: DeletionSelection = DeletionSelection(), after index: UInt64 = 0, by managers: [String] = [])
+    private func log(
+        _ selection: DeletionSelection = DeletionSelection(), after index: UInt64 = 0, by managers: [String] = []
+    )
         -> EditLog
     {
-        store.changes.filter { $0.index > index }.reduce(into: EditLog(selection: selection, managers: managers)) { $0.add($1) }
+        store.changes.filter { $0.index > index }.reduce(into: EditLog(selection: selection, managers: managers)) {
+            $0.add($1)
+        }
     }
 
     /// The changed fields after the first write, each with what `kube revert` does.
@@ -67,9 +72,14 @@ struct EditTests {
     @Test func statusIsLeftOutAndAControllersWriteIsListedButLeft() {
         put("'image':1,'replicas':1,'status':1")
         put("'image':2,'replicas':1,'status':2", by: ["ci": "'f:image':{}"])
-        put("'image':2,'replicas':5,'status':3", by: ["ci": "'f:image':{}", "kube-controller-manager": "'f:replicas':{}"])
-        put("'image':3,'replicas':5,'status':4", by: ["ci": "'f:image':{}", "kube-controller-manager": "'f:replicas':{}"])
-        #expect(verdicts() == ["revert ~ image: 1 -> 3  (by ci)", "leave ~ replicas: 1 -> 5  (by kube-controller-manager)"])
+        put(
+            "'image':2,'replicas':5,'status':3",
+            by: ["ci": "'f:image':{}", "kube-controller-manager": "'f:replicas':{}"])
+        put(
+            "'image':3,'replicas':5,'status':4",
+            by: ["ci": "'f:image':{}", "kube-controller-manager": "'f:replicas':{}"])
+        #expect(
+            verdicts() == ["revert ~ image: 1 -> 3  (by ci)", "leave ~ replicas: 1 -> 5  (by kube-controller-manager)"])
     }
 
     @Test func scalingWithoutAManagerIsLeftIfAnAutoscalerHasActed() {
@@ -94,7 +104,8 @@ struct EditTests {
         #expect(verdicts(naming: "configmaps/n/c") == ["revert - b: 1  (by unknown)"])
     }
 
-    @Test(arguments: [false, true]) func writeIsHiddenOnlyIfBothItsManagerAndItsObjectPointToAController(hasOwner: Bool) {
+    @Test(arguments: [false, true]) func writeIsHiddenOnlyIfBothItsManagerAndItsObjectPointToAController(hasOwner: Bool)
+    {
         for value in 1...2 {
             let owner = hasOwner ? ",'ownerReferences':[{'uid':'o'}]" : ""
             put("'a':\(value)", by: ["k3s": "'f:a':{}", "k3s": "'f:status':{}"], metadata: owner)
@@ -105,7 +116,9 @@ struct EditTests {
 
     @Test(arguments: [false, true]) func endpointsOfARenamedControllerAreNotReverted(hasLabel: Bool) {
         let label = hasLabel ? ",'labels':{'endpoints.kubernetes.io/managed-by':'endpoint-controller'}" : ""
-        for value in 1...2 { put("'a':\(value)", by: ["k3s": "'f:a':{}"], at: "services/endpoints/n/e", metadata: label) }
+        for value in 1...2 {
+            put("'a':\(value)", by: ["k3s": "'f:a':{}"], at: "services/endpoints/n/e", metadata: label)
+        }
         #expect(verdicts() == (hasLabel ? [] : ["leave ~ a: 1 -> 2  (by k3s)"]))
     }
 
@@ -145,8 +158,11 @@ struct EditTests {
     @Test func revertIsRecognisedAlsoIfItOnlyRemovesOrAnEditFollows() throws {
         put("'b':1", by: ["ci": "'f:b':{}"])
         put("'a':1,'b':1", by: ["ci": "'f:a':{},'f:b':{}"])
-        #expect(operations(try patches().values).last?.hasPrefix("add /metadata/managedFields/- {manager:etclite-revert") == true)
-        put("'b':1", by: ["ci": "'f:b':{}", "etclite-revert": "'f:metadata':{'f:annotations':{'f:etclite-revert':{}}}"])
+        #expect(
+            operations(try patches().values).last?.hasPrefix("add /metadata/managedFields/- {manager:etclite-revert")
+                == true)
+        put(
+            "'b':1", by: ["ci": "'f:b':{}", "etclite-revert": "'f:metadata':{'f:annotations':{'f:etclite-revert':{}}}"])
         #expect(log(after: 2).edited.map { ObjectEdit($0)?.undoesRevert } == [true])
         put("'b':1", by: ["ci": "'f:b':{}"])
         put("'a':2,'b':1", by: ["ci": "'f:a':{},'f:b':{}"])
@@ -178,15 +194,21 @@ struct EditTests {
 
     @Test func earlierSelectorNeedsTheDeletedWorkloadThatItChose() throws {
         for color in ["blue", "red"] {
-            put("'spec':{'template':{'metadata':{'labels':{'app':'web','color':'\(color)'}}}}", at: "deployments/n/web-\(color)")
+            put(
+                "'spec':{'template':{'metadata':{'labels':{'app':'web','color':'\(color)'}}}}",
+                at: "deployments/n/web-\(color)")
             store.delete("deployments/n/web-\(color)")
         }
-        for color in ["blue", "green"] { put("'spec':{'selector':{'app':'web','color':'\(color)'}}", at: "services/specs/n/web") }
+        for color in ["blue", "green"] {
+            put("'spec':{'selector':{'app':'web','color':'\(color)'}}", at: "services/specs/n/web")
+        }
         #expect(try needs() == ["deployments web-blue -n n"])
     }
 
     @Test func earlierTemplateNeedsTheKeysThatItNamed() throws {
-        for name in ["OLD", "NEW"] { put("'spec':{'secretKeyRef':{'name':'db','key':'\(name)'}}", at: "deployments/n/app") }
+        for name in ["OLD", "NEW"] {
+            put("'spec':{'secretKeyRef':{'name':'db','key':'\(name)'}}", at: "deployments/n/app")
+        }
         let edit = try #require(edits.first)
         let entry = try #require(ReferenceCheck().entries(neededBy: try patches(edit), of: edit.key).first)
         put("'data':{'NEW':'eA=='}", at: "secrets/n/db")
@@ -197,13 +219,17 @@ struct EditTests {
 
     @Test func reclaimPolicyOfAReleasedVolumeIsNotRevertedToDelete() throws {
         for (policy, phase) in [("Delete", "Bound"), ("Retain", "Bound"), ("Retain", "Released")] {
-            put("'spec':{'persistentVolumeReclaimPolicy':'\(policy)'},'status':{'phase':'\(phase)'}", at: "persistentvolumes/v")
+            put(
+                "'spec':{'persistentVolumeReclaimPolicy':'\(policy)'},'status':{'phase':'\(phase)'}",
+                at: "persistentvolumes/v")
         }
         #expect(throws: ObjectEdit.Conflict.deletesStorage) { try patches() }
     }
 
     @Test func earlierTextNeedsTheDeletedObjectsOfItsNameThatItCanReach() throws {
-        let paths = ["services/specs/n/old", "services/specs/far/old", "services/specs/other/old", "storageclasses/old"]
+        let paths = [
+            "services/specs/n/old", "services/specs/far/old", "services/specs/other/old", "storageclasses/old",
+        ]
         for path in paths { put("'a':1", at: path) }
         for path in paths { store.delete(path) }
         for name in ["old", "new"] { put("'spec':{'backend':'\(name)','in':'far'}", at: "example.com/routes/n/r") }
@@ -268,8 +294,11 @@ struct EditTests {
     @Test func creationsDeletionsAndEncryptedWritesAreNamed() {
         put("'a':1")
         store.delete("pods/n/pod", "replicasets/n/set", "deployments/n/web")
-        for text in ["a", "b"] { for path in ["secrets/n/s", "leases/n/l"] { store.write(path, "k8s:enc:aescbc:v1:k:" + text) } }
-        #expect(entries.map { $0.json.member("change")?.scalarText } == ["created", "deleted", "created", "unreadable"])
+        for text in ["a", "b"] {
+            for path in ["secrets/n/s", "leases/n/l"] { store.write(path, "k8s:enc:aescbc:v1:k:" + text) }
+        }
+        #expect(
+            entries.map { $0.json.member("change")?.scalarText } == ["created", "deleted", "created", "unreadable"])
     }
 
     @Test func secretDataIsOnlyInThePatch() throws {
@@ -297,7 +326,8 @@ struct EditTests {
         put("'l':[{'name':'a'},{'name':'b'},{'name':'c'}],'rules':[{'x':1},{'x':2}]")
         put("'l':[{'name':'z'},{'name':'b'}],'rules':[{'x':2}]")
         let expected = [
-            "test /metadata/uid u", "test /l [{name:z},{name:b}]", "test /rules [{x:2}]", "remove /l/0", "add /l/0 {name:a}",
+            "test /metadata/uid u", "test /l [{name:z},{name:b}]", "test /rules [{x:2}]", "remove /l/0",
+            "add /l/0 {name:a}",
             "add /l/2 {name:c}", "add /rules [{x:1},{x:2}]",
         ]
         #expect(try valueOperations() == expected)
@@ -342,7 +372,8 @@ struct EditTests {
 
     @Test(arguments: [("a.b-c", "n", "advice"), ("a", "other", "warning"), ("--a=b", "n", "none"), ("a", "-n", "none")])
     func helmAdviceNeedsValidNamesAndWarnsOfAnotherNamespace(name: String, namespace: String, expected: String) throws {
-        let release = ",'annotations':{'meta.helm.sh/release-name':'\(name)','meta.helm.sh/release-namespace':'\(namespace)'}"
+        let release =
+            ",'annotations':{'meta.helm.sh/release-name':'\(name)','meta.helm.sh/release-namespace':'\(namespace)'}"
         for value in 1...2 { put("'a':\(value)", by: ["helm": "'f:a':{}"], metadata: release) }
         let rollback = log().rollback(of: try #require(edits.first))
         #expect((rollback.map { $0.warning == nil ? "advice" : "warning" } ?? "none") == expected)
@@ -382,7 +413,9 @@ struct EditTests {
 
     @Test func onlyStatusAndManagersMakeAStatusUpdate() {
         func object(_ kind: String = "Node", label: String = "a", spec: String = "a", third: String = "a") -> [UInt8] {
-            stored(kind: kind, field(1, entry(11, "l", label), field(17, field(1, third))), field(2, spec), field(3, third))
+            stored(
+                kind: kind, field(1, entry(11, "l", label), field(17, field(1, third))), field(2, spec), field(3, third)
+            )
         }
         #expect(ObjectSettings.isStatusUpdate(from: object(), to: object(third: "b")))
         #expect(!ObjectSettings.isStatusUpdate(from: object(), to: object(label: "b")))

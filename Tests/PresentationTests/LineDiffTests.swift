@@ -17,7 +17,8 @@ struct LineDiffTests {
     @Test func distantChangesInALongTextStaySmall() {
         let old = (1...5000).map(String.init)
         let new = ["first"] + old.dropLast() + ["last"]
-        #expect(LineDiff.unified(from: old, to: new, context: 0).filter { $0.first != "@" } == ["+first", "-5000", "+last"])
+        #expect(
+            LineDiff.unified(from: old, to: new, context: 0).filter { $0.first != "@" } == ["+first", "-5000", "+last"])
     }
 
     @Test(arguments: [(7, 5, 30), (3, 11, 900), (9973, 2, 20_000)])

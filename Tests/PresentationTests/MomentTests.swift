@@ -9,7 +9,8 @@ struct MomentTests {
     private static let forms: [(String, Moment)] = [
         ("0", .index(0)), ("1234", .index(1234)), ("18446744073709551615", .index(.max)), ("@567", .revision(567)),
         ("now", .latest), ("1970-01-01T01:00:10+01:00", .time(10 * second)), ("1970-01-02", .time(86_400 * second)),
-        ("10m ago", .time(999_400 * second)), (" 1h 30m  ago ", .time(994_600 * second)), ("2d ago", .time(827_200 * second)),
+        ("10m ago", .time(999_400 * second)), (" 1h 30m  ago ", .time(994_600 * second)),
+        ("2d ago", .time(827_200 * second)),
         ("1970-01-01 00:00:10 UTC", .time(10 * second)), ("90s", .time(999_910 * second)),
     ]
 
@@ -34,7 +35,9 @@ struct MomentTests {
     @Test(arguments: ["1970-01-01 00:00:10.000000", "1970-01-01 00:00:10", "1970-01-01T00-00-10.000"])
     func timeWithoutAZoneIsAcceptedOnlyWhereLocalTimeIsUTC(text: String) throws {
         #expect(try Moment(parsing: text, now: 0, localOffset: { _ in 0 }) == .time(10 * Self.second))
-        let error = #expect(throws: MomentSyntaxError.self) { try Moment(parsing: text, now: 0, localOffset: { _ in -12_600 }) }
+        let error = #expect(throws: MomentSyntaxError.self) {
+            try Moment(parsing: text, now: 0, localOffset: { _ in -12_600 })
+        }
         #expect(error?.description.contains("1970-01-01T00:00:10Z for UTC, or 1970-01-01T00:00:10-03:30 for") == true)
     }
 

@@ -3,7 +3,8 @@ import Testing
 
 @testable import Kubernetes
 
-/// A store and its history. Objects are named by their keys below `/registry/`. An object's UID is its name unless one is given.
+/// A store and its history. Objects are named by their keys below `/registry/`. An object's UID is its name unless one
+/// is given.
 class ObjectHistory {
     static let crd = "apiextensions.k8s.io/customresourcedefinitions/dbs.example.com"
 
@@ -17,7 +18,9 @@ class ObjectHistory {
         put("pods/n/pod", owners: ["set"])
     }
 
-    func key(_ path: String) -> ObjectKey { ObjectKey(Array("/registry/\(path)".utf8)) ?? ObjectKey(resource: "?", name: path) }
+    func key(_ path: String) -> ObjectKey {
+        ObjectKey(Array("/registry/\(path)".utf8)) ?? ObjectKey(resource: "?", name: path)
+    }
 
     /// A short protobuf field.
     func field(_ number: UInt8, _ text: String) -> String {
@@ -30,22 +33,26 @@ class ObjectHistory {
         let old = states[key]
         let new = value.map {
             KeyState(
-                value: Array($0.utf8), created: old?.created ?? revision, modified: revision, version: (old?.version ?? 0) + 1)
+                value: Array($0.utf8), created: old?.created ?? revision, modified: revision,
+                version: (old?.version ?? 0) + 1)
         }
         changes.append(
             KeyChange(
-                space: .v3, key: key.bytes(), index: UInt64(revision), revision: revision, time: seconds * 1_000_000_000,
+                space: .v3, key: key.bytes(), index: UInt64(revision), revision: revision,
+                time: seconds * 1_000_000_000,
                 user: nil,
                 client: [], action: value == nil ? .delete : .put, before: old, after: new))
         states[key] = new
     }
 
     func put(
-        _ paths: String..., uid: String? = nil, owners: [String] = [], kind: String = "Deployment", marked: Bool = false,
+        _ paths: String..., uid: String? = nil, owners: [String] = [], kind: String = "Deployment",
+        marked: Bool = false,
         labels: String = "{}", spec: String = "{}", status: String = "{}"
     ) {
         let references = owners.map { #"{"apiVersion":"apps/v1","kind":"\#(kind)","name":"\#($0)","uid":"\#($0)"}"# }
-        let more = #""ownerReferences":[\#(references.joined(separator: ","))]"# + (marked ? #","deletionTimestamp":"t""# : "")
+        let more =
+            #""ownerReferences":[\#(references.joined(separator: ","))]"# + (marked ? #","deletionTimestamp":"t""# : "")
         for path in paths {
             let metadata = #"{"uid":"\#(uid ?? key(path).name)","labels":\#(labels),\#(more)}"#
             write(path, #"{"apiVersion":"v1","kind":"K","metadata":\#(metadata),"spec":\#(spec),"status":\#(status)}"#)
@@ -74,18 +81,23 @@ class ObjectHistory {
         return accident
     }
 
-    func plan(_ root: String? = nil, in window: DeletionSelection = DeletionSelection(), force: Bool = false) throws -> (
-        plan: UndeletePlan, cluster: ClusterState
-    ) {
+    func plan(_ root: String? = nil, in window: DeletionSelection = DeletionSelection(), force: Bool = false) throws
+        -> (
+            plan: UndeletePlan, cluster: ClusterState
+        )
+    {
         var options = UndeletePlan.Options()
         options.isForced = force
         let accident = try accident(root, in: window)
         var plan = UndeletePlan(accident, options: options)
         var cluster = ClusterState()
-        let directories = plan.rivalPrefixes { states[$0] == nil }.union(WorkloadCheck(accident, plan).directoriesToRead)
+        let directories = plan.rivalPrefixes { states[$0] == nil }.union(
+            WorkloadCheck(accident, plan).directoriesToRead)
         let wanted = cluster.keysToRead(for: plan)
         cluster.update(
-            states.filter { key, _ in wanted.contains(key) || directories.contains { key.bytes().starts(with: $0.bytes()) } })
+            states.filter { key, _ in
+                wanted.contains(key) || directories.contains { key.bytes().starts(with: $0.bytes()) }
+            })
         for (key, state) in states { cluster.addFormat(key, state) }
         plan.compare(with: cluster)
         return (plan, cluster)
@@ -94,7 +106,8 @@ class ObjectHistory {
     func verdicts(_ root: String? = nil, in window: DeletionSelection = DeletionSelection(), force: Bool = false) throws
         -> [String: UndeletePlan.Verdict]
     {
-        Dictionary(uniqueKeysWithValues: try plan(root, in: window, force: force).plan.items.map { ($0.key.name, $0.verdict) })
+        Dictionary(
+            uniqueKeysWithValues: try plan(root, in: window, force: force).plan.items.map { ($0.key.name, $0.verdict) })
     }
 
     var order: [[[String]]] {

@@ -20,7 +20,8 @@ struct ShortPreviewTests {
         preview.add("remove", key: bytes("/c/k"), lines: ["rare"])
         preview.addWarning(["late"])
         let expected = [
-            "301 to restore:", "  200 in /b/", "  100 in /a/", "  1 elsewhere", "1 to remove:", "  1 in /c/", "For example:",
+            "301 to restore:", "  200 in /b/", "  100 in /a/", "  1 elsewhere", "1 to remove:", "  1 in /c/",
+            "For example:",
             "0", "1", "2", "rare", "To see all, run the command with `--dry-run | less`.", "early", "late",
         ]
         #expect(preview.lines == expected)

@@ -2,7 +2,9 @@ func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
 /// Encodes a length-delimited protobuf field.
 func field(_ number: Int, _ parts: [UInt8]...) -> [UInt8] {
-    func varint(_ value: Int) -> [UInt8] { value < 0x80 ? [UInt8(value)] : [UInt8(value & 0x7f | 0x80)] + varint(value >> 7) }
+    func varint(_ value: Int) -> [UInt8] {
+        value < 0x80 ? [UInt8(value)] : [UInt8(value & 0x7f | 0x80)] + varint(value >> 7)
+    }
     let body = parts.reduce([], +)
     return varint(number << 3 | 2) + varint(body.count) + body
 }

@@ -11,7 +11,9 @@ final class UndeletePlanTests: ObjectHistory {
             "example.com/dbs/n/db")
         delete("secrets/n/earlier")
         put("namespaces/n", marked: true)
-        delete("pods/n/pod", "secrets/n2/elsewhere", "events/n/event", "leases/n/lease", "example.com/dbs/n/db", "namespaces/n")
+        delete(
+            "pods/n/pod", "secrets/n2/elsewhere", "events/n/event", "leases/n/lease", "example.com/dbs/n/db",
+            "namespaces/n")
         delete("secrets/n/later")
         #expect(groups == [["earlier"], ["n", "pod", "db"], ["elsewhere"], ["later"]])
     }
@@ -50,7 +52,9 @@ final class UndeletePlanTests: ObjectHistory {
     @Test func secretOfADependentGetsItsOwnersInASecondWrite() throws {
         func secret(_ owner: String, status: String) -> String {
             let metadata = [field(5, "login"), owner, field(14, "finalizer")].joined()
-            return ["k8s\0", field(1, field(2, "Secret")), field(2, field(1, metadata) + field(3, status)), field(3, "")].joined()
+            return [
+                "k8s\0", field(1, field(2, "Secret")), field(2, field(1, metadata) + field(3, status)), field(3, ""),
+            ].joined()
         }
         func next() throws -> String {
             let item = try #require(try plan("web").plan.items.first { $0.key.name == "login" })
@@ -86,7 +90,10 @@ final class UndeletePlanTests: ObjectHistory {
         changes.removeLast()
         put("namespaces/n", marked: true)
         delete("replicasets/n/set", "pods/n/pod", "namespaces/n")
-        #expect(try verdicts("n") == ["n": .restore, "set": .needsOwner("Deployment web"), "pod": .needsOwner("Deployment set")])
+        #expect(
+            try verdicts("n") == [
+                "n": .restore, "set": .needsOwner("Deployment web"), "pod": .needsOwner("Deployment set"),
+            ])
         #expect(try plan("n").plan.missing.map(\.key.name) == ["n"])
     }
 
@@ -117,7 +124,8 @@ final class UndeletePlanTests: ObjectHistory {
     }
 
     @Test(arguments: [
-        (#"{"clusterIPs":["10.0.0.7"]}"#, "cluster IP 10.0.0.7"), (#"{"ports":[{"nodePort":30080}]}"#, "node port 30080"),
+        (#"{"clusterIPs":["10.0.0.7"]}"#, "cluster IP 10.0.0.7"),
+        (#"{"ports":[{"nodePort":30080}]}"#, "node port 30080"),
     ])
     func serviceStaysDeletedIfItsAddressWasGivenOutAgain(spec: String, address: String) throws {
         put("services/specs/n/old", spec: spec)
@@ -205,7 +213,8 @@ final class UndeletePlanTests: ObjectHistory {
         put("secrets/n/rotated", owners: ["web"], spec: "1")
         delete("rolebindings/n/revoked", "deployments/n/web", "secrets/n/rotated", "secrets/n/same")
         let (plan, cluster) = try plan("web")
-        #expect(plan.items.filter { plan.caveat(for: $0, in: cluster) != nil }.map(\.key.name) == ["rotated", "revoked"])
+        #expect(
+            plan.items.filter { plan.caveat(for: $0, in: cluster) != nil }.map(\.key.name) == ["rotated", "revoked"])
     }
 
     @Test func ownerTakesNothingOutsideItsNamespace() {
@@ -224,14 +233,17 @@ final class UndeletePlanTests: ObjectHistory {
         delete("deployments/n/web", "replicasets/n/next", "replicasets/n/set", "pods/n/pod")
         let plan = try plan("web").plan
         #expect(
-            plan.order.positions.map { "\(plan.items[$0].key.name) \(plan.waves[$0])" } == ["web 0", "set 0", "next 0", "pod 1"])
+            plan.order.positions.map { "\(plan.items[$0].key.name) \(plan.waves[$0])" } == [
+                "web 0", "set 0", "next 0", "pod 1",
+            ])
     }
 
     @Test func replicaSetsOfARolloutPrecedeTheirDeploymentWithoutOwners() throws {
         put("replicasets/n/next", owners: ["web"])
         put("configmaps/n/settings")
         write("secrets/n/sealed", "k8s:enc:aescbc:v1:key:x")
-        delete("deployments/n/web", "replicasets/n/next", "replicasets/n/set", "configmaps/n/settings", "secrets/n/sealed")
+        delete(
+            "deployments/n/web", "replicasets/n/next", "replicasets/n/set", "configmaps/n/settings", "secrets/n/sealed")
         let first = try plan().plan
         #expect(
             zip(first.items, first.waves).map { "\($0.key.name) \($1)" } == [
@@ -255,7 +267,8 @@ final class UndeletePlanTests: ObjectHistory {
         put("configmaps/n/below", owners: ["hidden"])
         #expect(
             order == [
-                [["dbs.example.com"], ["n", "default"]], [["robot"], ["claim"], ["web", "set", "pod"], ["db", "owned"]],
+                [["dbs.example.com"], ["n", "default"]],
+                [["robot"], ["claim"], ["web", "set", "pod"], ["db", "owned"]],
                 [["hidden", "below"]],
             ])
     }

@@ -8,7 +8,8 @@ struct ValueDisplayTests {
     private let configMap = stored(
         kind: "ConfigMap",
         field(
-            1, field(1, "web"), field(2, ""), field(3, "shop"), field(8, [0x08, 60]), field(11, field(1, "app"), field(2, "a")))
+            1, field(1, "web"), field(2, ""), field(3, "shop"), field(8, [0x08, 60]),
+            field(11, field(1, "app"), field(2, "a")))
             + field(2, field(1, "conf"), field(2, "one\ntwo\n")) + field(2, field(1, "empty"), field(2, "")))
 
     @Test func kubernetesObjectIsNamedAndShownAsYAML() {
@@ -16,8 +17,10 @@ struct ValueDisplayTests {
         #expect(display.format == .kubernetes && display.summary == "v1 ConfigMap shop/web (\(configMap.count) B)")
         #expect(
             display.lines == [
-                "apiVersion: v1", "data:", "  conf: |", "    one", "    two", "  empty: \"\"", "kind: ConfigMap", "metadata:",
-                "  creationTimestamp: \"1970-01-01T00:01:00Z\"", "  labels:", "    app: a", "  name: web", "  namespace: shop",
+                "apiVersion: v1", "data:", "  conf: |", "    one", "    two", "  empty: \"\"", "kind: ConfigMap",
+                "metadata:",
+                "  creationTimestamp: \"1970-01-01T00:01:00Z\"", "  labels:", "    app: a", "  name: web",
+                "  namespace: shop",
             ])
     }
 
@@ -25,7 +28,10 @@ struct ValueDisplayTests {
         // "hi" is also a well-formed message: field 13 with the value 105.
         let display = ValueDisplay(
             stored(kind: "Thing", field(2, field(1, "hi"), [0x10, 7], [0x1d, 1, 0, 0, 0], field(4, [0, 255]))))
-        #expect(display.lines.prefix(5) == [#""2":"#, #"  "1": hi"#, #"  "2": 7"#, #"  "3": "0x00000001""#, #"  "4": "0x00ff""#])
+        #expect(
+            display.lines.prefix(5) == [
+                #""2":"#, #"  "1": hi"#, #"  "2": 7"#, #"  "3": "0x00000001""#, #"  "4": "0x00ff""#,
+            ])
     }
 
     @Test func customResourceIsNamed() {
@@ -42,7 +48,8 @@ struct ValueDisplayTests {
         let display = ValueDisplay(bytes(#"{"z":1.50,"a":[123456789012345678901234567890,{}],"q":"\""}"#))
         #expect(
             display.lines == [
-                "{", #"  "z": 1.50,"#, #"  "a": ["#, "    123456789012345678901234567890,", "    {}", "  ],", #"  "q": "\"""#,
+                "{", #"  "z": 1.50,"#, #"  "a": ["#, "    123456789012345678901234567890,", "    {}", "  ],",
+                #"  "q": "\"""#,
                 "}",
             ])
     }
@@ -58,12 +65,15 @@ struct ValueDisplayTests {
         let entry = field(11, field(1, hostile), field(2, hostile))
         let values = [
             bytes(hostile), bytes(String(repeating: hostile, count: 99)), bytes("k8s:enc:\(hostile):"),
-            bytes("{\(GoText.json(hostile)):\(GoText.json(hostile))}"), stored(kind: hostile, field(1, field(1, hostile), entry)),
+            bytes("{\(GoText.json(hostile)):\(GoText.json(hostile))}"),
+            stored(kind: hostile, field(1, field(1, hostile), entry)),
         ]
         for value in values {
             let display = ValueDisplay(value)
             let output = display.lines.joined() + display.summary + JSONValue.string(value).line
-            #expect(output.unicodeScalars.allSatisfy { (" "..."~").contains($0) || $0 == "…" }, "\(output.debugDescription)")
+            #expect(
+                output.unicodeScalars.allSatisfy { (" "..."~").contains($0) || $0 == "…" }, "\(output.debugDescription)"
+            )
         }
     }
 
@@ -88,6 +98,9 @@ struct ValueDisplayTests {
     }
 
     @Test func shellWordsAreQuotedOnlyIfNeeded() {
-        #expect(["/a/b-c", "", "a b", "it's $(x)"].map(SafeText.shellQuoted) == ["/a/b-c", "''", "'a b'", #"'it'\''s $(x)'"#])
+        #expect(
+            ["/a/b-c", "", "a b", "it's $(x)"].map(SafeText.shellQuoted) == [
+                "/a/b-c", "''", "'a b'", #"'it'\''s $(x)'"#,
+            ])
     }
 }

@@ -79,15 +79,19 @@ struct RunningProxy {
         let bound = try await loop.submit {
             let handler = ProxyHandler(
                 configuration, policy: BrowserPolicy(origins: origins, hosts: []), http: HTTPClient(eventLoop: loop),
-                log: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), loop: loop, writeProcessMetrics: { _ in },
+                log: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), loop: loop,
+                writeProcessMetrics: { _ in },
                 fetch: { urls })
-            return NIOLoopBound((handler, Listener(responder: handler, limits: HTTPServerLimits(), loop: loop)), eventLoop: loop)
+            return NIOLoopBound(
+                (handler, Listener(responder: handler, limits: HTTPServerLimits(), loop: loop)), eventLoop: loop)
         }.get()
         let port = try await loop.flatSubmit { bound.value.1.bind(.tcp(host: "127.0.0.1", port: 0)) }.get() ?? 0
         try await loop.submit { bound.value.0.start() }.get()
         let handler = try await loop.submit { NIOLoopBound(bound.value.0, eventLoop: loop) }.get()
         let proxy = RunningProxy(port: port, handler: handler)
-        while try await loop.submit({ bound.value.0.endpoints.all.isEmpty }).get() { try await Task.sleep(for: .milliseconds(5)) }
+        while try await loop.submit({ bound.value.0.endpoints.all.isEmpty }).get() {
+            try await Task.sleep(for: .milliseconds(5))
+        }
         let result: Result<Void, any Error>
         do {
             result = .success(try await NIOThreadPool.singleton.runIfActive { try body(proxy) })
@@ -105,7 +109,8 @@ struct RunningProxy {
     func send(_ verb: String, _ target: String, fields: String = "", body: String = "") throws -> String {
         let client = try RawClient(port: port)
         let length = body.isEmpty ? "" : "Content-Length: \(body.utf8.count)\r\n"
-        client.send("\(verb) \(target) HTTP/1.1\r\nHost: store.example\r\nConnection: close\r\n\(fields)\(length)\r\n\(body)")
+        client.send(
+            "\(verb) \(target) HTTP/1.1\r\nHost: store.example\r\nConnection: close\r\n\(fields)\(length)\r\n\(body)")
         return try client.receiveAll()
     }
 }
@@ -127,7 +132,8 @@ struct ForwardingTests {
                 "PUT", "/v2/keys/a%20b?x=1&y",
                 fields:
                     "X-Forwarded-For: 10.0.0.1\r\nX-Private: 1\r\nConnection: x-private, host\r\nTE: trailers\r\nUpgrade: h2c\r\n"
-                    + "Origin: http://a.example\r\nExpect: 100-continue\r\nAuthorization: Basic eDp5\r\n", body: "value=1")
+                    + "Origin: http://a.example\r\nExpect: 100-continue\r\nAuthorization: Basic eDp5\r\n",
+                body: "value=1")
             #expect(response.hasPrefix("HTTP/1.1 299 "))
             #expect(response.contains("\r\nX-Etcd-Index: 4\r\n") && response.hasSuffix("\r\n\r\nok"))
             #expect(
@@ -136,13 +142,17 @@ struct ForwardingTests {
             #expect(
                 response.components("Access-Control-Allow-Origin: ") == 1
                     && response.contains("Access-Control-Allow-Origin: http://a.example\r\n"))
-            #expect(try proxy.send("POST", "/v2/keys/a", fields: "Origin: http://b.example\r\n").hasPrefix("HTTP/1.1 403 "))
+            #expect(
+                try proxy.send("POST", "/v2/keys/a", fields: "Origin: http://b.example\r\n").hasPrefix("HTTP/1.1 403 "))
         }
         let request = try #require(member.requests.withLock { $0.first })
         #expect(request.hasPrefix("PUT /v2/keys/a%20b?x=1&y HTTP/1.1\r\n") && request.hasSuffix("\r\n\r\nvalue=1"))
         #expect(request.contains("Host: store.example\r\n") && request.contains("Authorization: Basic eDp5\r\n"))
-        #expect(request.contains("Content-Length: 7\r\n") && request.contains("X-Forwarded-For: 10.0.0.1, 127.0.0.1\r\n"))
-        for name in ["X-Private", "TE:", "Upgrade", "Expect", "Connection"] { #expect(!request.contains(name), "\(request)") }
+        #expect(
+            request.contains("Content-Length: 7\r\n") && request.contains("X-Forwarded-For: 10.0.0.1, 127.0.0.1\r\n"))
+        for name in ["X-Private", "TE:", "Upgrade", "Expect", "Connection"] {
+            #expect(!request.contains(name), "\(request)")
+        }
         try await member.close()
     }
 
@@ -187,7 +197,8 @@ struct ForwardingTests {
         let urls = [try await members[0].listen(), try await members[1].listen()]
         try await RunningProxy.run(urls) { proxy in
             let response = try proxy.send(verb, "/v2/keys/a", body: verb == "GET" ? "" : "value=1")
-            #expect(response.hasPrefix("HTTP/1.1 502 ") && response.contains("\"httpproxy: unable to get response from"))
+            #expect(
+                response.hasPrefix("HTTP/1.1 502 ") && response.contains("\"httpproxy: unable to get response from"))
         }
         let requests = members.map { $0.requests.withLock { $0.count } }
         #expect(requests.reduce(0, +) == (verb == "GET" ? 2 : 1), "\(requests)")

@@ -26,9 +26,11 @@ struct HostileRequestTests {
         let member = ScriptedMember { request, _ in
             if request.hasPrefix("GET /long-redirect") {
                 return .bytes(
-                    "HTTP/1.1 301 Moved\r\nLocation: /\(String(repeating: "a", count: 200_000))\r\nContent-Length: 0\r\n\r\n")
+                    "HTTP/1.1 301 Moved\r\nLocation: /\(String(repeating: "a", count: 200_000))\r\nContent-Length: 0\r\n\r\n"
+                )
             }
-            return request.hasPrefix("GET /hang-up") ? .hangUp : request.hasPrefix("GET /silence") ? .silence : .bytes(Self.ok)
+            return request.hasPrefix("GET /hang-up")
+                ? .hangUp : request.hasPrefix("GET /silence") ? .silence : .bytes(Self.ok)
         }
         var configuration = ProxyConfiguration()
         configuration.failureWait = .hours(1)

@@ -4,7 +4,9 @@ import Testing
 
 @Suite("Raft thesis figure 3.2: safety of a simulated cluster under faults")
 struct ClusterTests {
-    @Test("Safety and liveness hold under loss, duplication, delay, partitions, crashes, changes, transfers, snapshots and reads")
+    @Test(
+        "Safety and liveness hold under loss, duplication, delay, partitions, crashes, changes, transfers, snapshots and reads"
+    )
     func safetyAndLivenessHoldUnderRandomFaults() {
         for seed in Soak.seeds(60, soak: 300) {
             let cluster = runScenario(seed)
@@ -18,7 +20,9 @@ struct ClusterTests {
         for seed in [3, 14, 15] as [UInt64] {
             let first = runScenario(seed)
             let second = runScenario(seed)
-            #expect(first.history == second.history && first.steps == second.steps && first.readsReleased == second.readsReleased)
+            #expect(
+                first.history == second.history && first.steps == second.steps
+                    && first.readsReleased == second.readsReleased)
         }
     }
 
@@ -82,14 +86,23 @@ struct Chaos {
         case 6: randomizeFaults()
         case 7: proposeChange()
         case 8:
-            cluster.deliver(.transferLeadership(to: randomInt(2) == 0 ? nil : randomMember), to: cluster.leader ?? randomMember)
-        case 9, 14, 15: for member in cluster.members { cluster.compactLog(of: member.id, leaving: UInt64(randomInt(4))) }
+            cluster.deliver(
+                .transferLeadership(to: randomInt(2) == 0 ? nil : randomMember), to: cluster.leader ?? randomMember)
+        case 9, 14, 15:
+            for member in cluster.members { cluster.compactLog(of: member.id, leaving: UInt64(randomInt(4))) }
         case 10: cluster.members[cluster.slot(randomMember)].pausedUntil = cluster.now + UInt64(randomInt(3000))
-        case 11: for member in cluster.members where randomInt(3) == 0 { cluster.deliver(.linkLost(randomMember), to: member.id) }
+        case 11:
+            for member in cluster.members where randomInt(3) == 0 {
+                cluster.deliver(.linkLost(randomMember), to: member.id)
+            }
         case 12:
-            for member in cluster.members where randomInt(3) == 0 { cluster.deliver(.memberDown(randomMember), to: member.id) }
+            for member in cluster.members where randomInt(3) == 0 {
+                cluster.deliver(.memberDown(randomMember), to: member.id)
+            }
         case 13: cluster.deliver(.campaign, to: randomMember)
-        case 24: cluster.members[cluster.slot(randomInt(2) == 0 ? cluster.leader ?? randomMember : randomMember)].isFull = true
+        case 24:
+            cluster.members[cluster.slot(randomInt(2) == 0 ? cluster.leader ?? randomMember : randomMember)].isFull =
+                true
         case 25: for member in cluster.members { cluster.members[cluster.slot(member.id)].isFull = randomInt(8) == 0 }
         default: runWorkload()
         }

@@ -86,7 +86,8 @@ struct DiskSpaceTests {
         harness.receive(2, 1, .heartbeat(round: 1, commit: 1))
         harness.persistAll()
         harness.step(.disk(.full))
-        #expect(harness.receive(2, 1, .heartbeat(round: 2, commit: 1)).send.map(\.body).contains(.heartbeatReply(round: 2)))
+        #expect(
+            harness.receive(2, 1, .heartbeat(round: 2, commit: 1)).send.map(\.body).contains(.heartbeatReply(round: 2)))
         let append = Message.Body.append(previous: at(1, in: 1), entries: entries(from: 2, [1]), commit: 1)
         let unknown = Message.Body.append(previous: at(9, in: 1), entries: [], commit: 1)
         for body in [append, unknown] {
@@ -94,13 +95,19 @@ struct DiskSpaceTests {
             #expect(output.send.isEmpty && output.persist == nil)
         }
         #expect(
-            harness.receive(3, 2, .preVote(last: at(9, in: 1)), after: 2000).send.map(\.body) == [.preVoteReply(granted: false)])
+            harness.receive(3, 2, .preVote(last: at(9, in: 1)), after: 2000).send.map(\.body) == [
+                .preVoteReply(granted: false)
+            ])
         #expect(
-            harness.receive(3, 2, .vote(last: at(9, in: 1), isTransfer: false)).send.map(\.body) == [.voteReply(granted: false)])
+            harness.receive(3, 2, .vote(last: at(9, in: 1), isTransfer: false)).send.map(\.body) == [
+                .voteReply(granted: false)
+            ])
         harness.persistAll()
         harness.step(.disk(.free))
         #expect(
-            harness.receive(3, 3, .preVote(last: at(9, in: 1)), after: 2000).send.map(\.body) == [.preVoteReply(granted: true)])
+            harness.receive(3, 3, .preVote(last: at(9, in: 1)), after: 2000).send.map(\.body) == [
+                .preVoteReply(granted: true)
+            ])
     }
 
     @Test(
@@ -147,7 +154,9 @@ struct DiskSpaceTests {
             #expect(harness.core.term == 5, "round \(round)")
         }
         #expect(harness.receive(3, 6, .preVote(last: at(9, in: 4))).send.map(\.body) == [.preVoteReply(granted: false)])
-        #expect(harness.persist().send.map(\.body) == Array(repeating: .vote(last: at(2, in: 4), isTransfer: false), count: 2))
+        #expect(
+            harness.persist().send.map(\.body)
+                == Array(repeating: .vote(last: at(2, in: 4), isTransfer: false), count: 2))
         #expect((harness.core.wakeUp ?? 0) >= harness.now + 1000, "the voters get a full timeout to respond")
         harness.receive(3, 5, .voteReply(granted: true))
         #expect(harness.core.role == .leader)
@@ -156,7 +165,9 @@ struct DiskSpaceTests {
 
 @Suite("Full disks in a simulated cluster")
 struct FullDiskClusterTests {
-    private func highestTerm(_ cluster: SmallCluster) -> UInt64 { cluster.members.compactMap { $0.core?.term.value }.max() ?? 0 }
+    private func highestTerm(_ cluster: SmallCluster) -> UInt64 {
+        cluster.members.compactMap { $0.core?.term.value }.max() ?? 0
+    }
 
     @Test("A leader with a full disk is replaced, and the remaining quorum commits")
     func leaderWithFullDiskIsReplaced() {
@@ -185,7 +196,8 @@ struct FullDiskClusterTests {
         }
     }
 
-    @Test("With all disks full the term and pending writes stay bounded, and space on any two of three restores service")
+    @Test(
+        "With all disks full the term and pending writes stay bounded, and space on any two of three restores service")
     func clusterWithAllDisksFullIsStableAndRecovers() {
         for seed in Soak.seeds(3, soak: 40) {
             let cluster = SmallCluster(seed: seed, voters: 3)
@@ -202,18 +214,23 @@ struct FullDiskClusterTests {
                 }
                 cluster.run(milliseconds: 500)
             }
-            #expect(highestTerm(cluster) <= term + 3, "seed \(seed): from term \(term) to \(highestTerm(cluster)) in 150 s")
+            #expect(
+                highestTerm(cluster) <= term + 3, "seed \(seed): from term \(term) to \(highestTerm(cluster)) in 150 s")
             for member in cluster.members {
                 #expect(member.writes.count < 20, "seed \(seed): \(member.writes.count) writes are pending")
             }
             let staysFull = MemberID(seed % 3 + 1)
-            for member in cluster.members where member.id != staysFull { cluster.members[cluster.slot(member.id)].isFull = false }
+            for member in cluster.members where member.id != staysFull {
+                cluster.members[cluster.slot(member.id)].isFull = false
+            }
             let before = cluster.history.count
             for _ in 0..<40 where cluster.history.count < before + 3 {
                 cluster.run(milliseconds: 250)
                 if let leader = cluster.leader { cluster.deliver(.proposed([nil]), to: leader) }
             }
-            #expect(cluster.history.count >= before + 3, "seed \(seed): no progress with free space on two of three members")
+            #expect(
+                cluster.history.count >= before + 3, "seed \(seed): no progress with free space on two of three members"
+            )
             cluster.heal()
             cluster.checkLiveness(within: 10_000)
             cluster.checkLogs()

@@ -74,7 +74,9 @@ struct ElectionTests {
         #expect(harness.core.role == .candidate && harness.core.term == 5)
         #expect(output.send.isEmpty)
         #expect(output.persist?.hardState == HardState(term: 5, vote: 1, commit: 1))
-        #expect(harness.persist().send.map(\.body) == Array(repeating: .vote(last: at(2, in: 4), isTransfer: false), count: 2))
+        #expect(
+            harness.persist().send.map(\.body)
+                == Array(repeating: .vote(last: at(2, in: 4), isTransfer: false), count: 2))
         #expect(harness.receive(3, 5, .voteReply(granted: true)).persist?.entries == entries(from: 3, [5]))
         #expect(harness.core.role == .leader && harness.core.leader == 1)
     }
@@ -148,8 +150,13 @@ struct ElectionTests {
         #expect(state.term == 2 && state.vote == 2)
         #expect(harness.persist().send.map(\.body) == [.voteReply(granted: true)])
         #expect(
-            harness.receive(3, 2, .vote(last: at(9, in: 1), isTransfer: false)).send.map(\.body) == [.voteReply(granted: false)])
-        #expect(harness.receive(2, 2, .vote(last: .origin, isTransfer: false)).send.map(\.body) == [.voteReply(granted: true)])
+            harness.receive(3, 2, .vote(last: at(9, in: 1), isTransfer: false)).send.map(\.body) == [
+                .voteReply(granted: false)
+            ])
+        #expect(
+            harness.receive(2, 2, .vote(last: .origin, isTransfer: false)).send.map(\.body) == [
+                .voteReply(granted: true)
+            ])
 
         var restarted = RaftHarness(term: state.term.value, vote: state.vote)
         let second = restarted.receive(3, 2, .vote(last: at(9, in: 1), isTransfer: false))
@@ -167,7 +174,8 @@ struct ElectionTests {
     @Test(
         "Votes are granted only to a log that is at least as up to date",
         arguments: [
-            (at(3, in: 2), true), (at(9, in: 2), true), (at(1, in: 3), true), (at(2, in: 2), false), (at(9, in: 1), false),
+            (at(3, in: 2), true), (at(9, in: 2), true), (at(1, in: 3), true), (at(2, in: 2), false),
+            (at(9, in: 1), false),
         ])
     func voteIsGrantedOnlyToUpToDateLog(last: LogPosition, isGranted: Bool) {
         var harness = RaftHarness(term: 2, commit: 0, log: log([1, 2, 2]))
@@ -176,7 +184,9 @@ struct ElectionTests {
         #expect(harness.persistAll().map(\.body).contains(.voteReply(granted: true)) == isGranted)
     }
 
-    @Test("A non-voter does not campaign, but grants votes, even to unknown members", arguments: [[], [2, 3]] as [[MemberID]])
+    @Test(
+        "A non-voter does not campaign, but grants votes, even to unknown members",
+        arguments: [[], [2, 3]] as [[MemberID]])
     func nonVoterGrantsVotesButNeverCampaigns(voters: [MemberID]) {
         var harness = RaftHarness(voters: voters, learners: voters.isEmpty ? [] : [1])
         #expect(harness.core.wakeUp == nil)
@@ -221,7 +231,9 @@ struct CheckQuorumTests {
         #expect(harness.core.term == 1)
         #expect(harness.receive(3, 2, .preVote(last: at(9, in: 1))).send.map(\.body) == [.preVoteReply(granted: false)])
         #expect(
-            harness.receive(3, 2, .preVote(last: at(9, in: 1)), after: 1000).send.map(\.body) == [.preVoteReply(granted: true)])
+            harness.receive(3, 2, .preVote(last: at(9, in: 1)), after: 1000).send.map(\.body) == [
+                .preVoteReply(granted: true)
+            ])
 
         var transferVoter = follower()
         #expect(transferVoter.receive(3, 2, .vote(last: at(9, in: 1), isTransfer: true)).persist?.hardState?.vote == 3)

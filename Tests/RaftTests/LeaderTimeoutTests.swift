@@ -4,7 +4,9 @@ import Testing
 @Suite("Leader timeout")
 struct LeaderTimeoutTests {
     /// Returns a follower that has received regular heartbeats for the given time.
-    private func follower(of leader: MemberID = 2, for milliseconds: UInt64 = 3000, settings: CoreSettings = CoreSettings())
+    private func follower(
+        of leader: MemberID = 2, for milliseconds: UInt64 = 3000, settings: CoreSettings = CoreSettings()
+    )
         -> RaftHarness
     {
         var harness = RaftHarness(term: 1, log: log([1]), settings: settings)
@@ -48,7 +50,8 @@ struct LeaderTimeoutTests {
 
         for (last, role) in [(at(1, in: 1), RaftCore.Role.preCandidate), (at(2, in: 1), .follower)] {
             var high = RaftCore(
-                id: 3, hardState: HardState(term: 1), log: log([1]), configuration: Configuration(voters: [1, 2, 3]), changes: [],
+                id: 3, hardState: HardState(term: 1), log: log([1]), configuration: Configuration(voters: [1, 2, 3]),
+                changes: [],
                 applied: 0, now: 1000, seed: 7)
             var output = CoreOutput()
             high.step(.tick, at: high.wakeUp ?? 0, into: &output)

@@ -3,7 +3,9 @@ import Testing
 
 @Suite("Raft thesis §4.1, §4.2: membership")
 struct MembershipTests {
-    @Test("Known Raft bug: a membership change is rejected until an entry of the leader's term is committed (Ongaro, 2015)")
+    @Test(
+        "Known Raft bug: a membership change is rejected until an entry of the leader's term is committed (Ongaro, 2015)"
+    )
     func changeIsRejectedBeforeCurrentTermEntryCommits() {
         var harness = RaftHarness(term: 1, commit: 1, log: log([1]))
         harness.becomeLeader(with: [])
@@ -124,7 +126,8 @@ struct MembershipTests {
     @Test("A truncated change is reverted")
     func truncatedChangeIsReverted() {
         var harness = RaftHarness(term: 1, commit: 1, log: log([1]))
-        harness.receive(2, 1, .append(previous: at(1, in: 1), entries: entries(from: 2, [1], change: .remove(3)), commit: 1))
+        harness.receive(
+            2, 1, .append(previous: at(1, in: 1), entries: entries(from: 2, [1], change: .remove(3)), commit: 1))
         #expect(harness.core.configuration == Configuration(voters: [1, 2]))
         let output = harness.receive(3, 2, .append(previous: at(1, in: 1), entries: entries(from: 2, [2]), commit: 1))
         #expect(harness.core.configuration == Configuration(voters: [1, 2, 3]))

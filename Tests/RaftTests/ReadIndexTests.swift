@@ -27,11 +27,15 @@ struct ReadIndexTests {
     func waitingReadsShareOneHeartbeatRound() {
         var harness = leader()
         harness.step(.readRequested(context: 1))
-        for context in 2...4 as ClosedRange<UInt64> { #expect(harness.step(.readRequested(context: context)).send.isEmpty) }
+        for context in 2...4 as ClosedRange<UInt64> {
+            #expect(harness.step(.readRequested(context: context)).send.isEmpty)
+        }
         let first = harness.receive(2, 1, .heartbeatReply(round: 1))
         #expect(first.readsReleased.map(\.context) == [1])
         #expect(first.sent(to: 3) == [.heartbeat(round: 2, commit: 1)])
-        #expect(harness.receive(3, 1, .heartbeatReply(round: 1)).readsReleased.isEmpty, "round 1 started before these requests")
+        #expect(
+            harness.receive(3, 1, .heartbeatReply(round: 1)).readsReleased.isEmpty,
+            "round 1 started before these requests")
         #expect(harness.receive(3, 1, .heartbeatReply(round: 2)).readsReleased.map(\.context) == [2, 3, 4])
     }
 
@@ -54,7 +58,8 @@ struct ReadIndexTests {
     func readAfterPauseIgnoresStaleReplies() {
         var harness = leader()
         harness.sleep()
-        // The leader pauses with the reply to round 1 unread. The others may have elected a new leader and committed entries.
+        // The leader pauses with the reply to round 1 unread. The others may have elected a new leader and committed
+        // entries.
         harness.now += 4000
         #expect(harness.step(.readRequested(context: 1)).sent(to: 2).last == .heartbeat(round: 2, commit: 1))
         #expect(harness.receive(2, 1, .heartbeatReply(round: 1)).readsReleased.isEmpty)
@@ -190,7 +195,10 @@ struct ReadIndexTests {
     func lostReadIndexRequestIsResent() {
         var harness = follower()
         let request = harness.step(.readRequested(context: 1)).send
-        #expect(harness.receive(2, 1, .heartbeat(round: 2, commit: 1), after: 100).sent(to: 2) == [.heartbeatReply(round: 2)])
+        #expect(
+            harness.receive(2, 1, .heartbeat(round: 2, commit: 1), after: 100).sent(to: 2) == [
+                .heartbeatReply(round: 2)
+            ])
         #expect(harness.receive(2, 1, .heartbeat(round: 3, commit: 1), after: 100).send.contains(request[0]))
     }
 }

@@ -38,7 +38,9 @@ struct LeaderTests {
         #expect(harness.persist().committed == 2)
     }
 
-    @Test("Peers can commit an entry before the leader's write, but the leader applies it only afterwards (thesis §10.2.1)")
+    @Test(
+        "Peers can commit an entry before the leader's write, but the leader applies it only afterwards (thesis §10.2.1)"
+    )
     func entryCommittedByPeersIsAppliedOnlyWhenLocallyDurable() {
         var harness = RaftHarness()
         harness.becomeLeader(with: [2, 3])
@@ -123,10 +125,13 @@ struct LeaderTests {
         let repeated = harness.receive(3, 1, .heartbeatReply(round: 1))
         #expect(repeated.sent(to: 3) == [.append(previous: .origin, entries: [], commit: 1)])
         let afterResponse = harness.receive(3, 1, .appendAccepted(matched: 0))
-        #expect(afterResponse.sent(to: 3).contains(.append(previous: .origin, entries: entries(from: 1, [1]), commit: 1)))
+        #expect(
+            afterResponse.sent(to: 3).contains(.append(previous: .origin, entries: entries(from: 1, [1]), commit: 1)))
     }
 
-    @Test("The commit index is sent immediately to peers that were sent the entries; a heartbeat caps it at their match index")
+    @Test(
+        "The commit index is sent immediately to peers that were sent the entries; a heartbeat caps it at their match index"
+    )
     func commitIndexIsSentImmediatelyAndCappedAtMatch() {
         var harness = RaftHarness()
         harness.becomeLeader(with: [2, 3])
@@ -160,7 +165,8 @@ struct LeaderTests {
         #expect(probes.count == 1)
         // The other appends in flight are rejected too, and trigger no resends.
         for stale in 20...60 as ClosedRange<UInt64> {
-            #expect(harness.receive(3, 1, .appendRejected(previous: Index(stale), hint: at(3, in: 1))).sent(to: 3).isEmpty)
+            #expect(
+                harness.receive(3, 1, .appendRejected(previous: Index(stale), hint: at(3, in: 1))).sent(to: 3).isEmpty)
         }
         var matched: UInt64 = 4
         var sent: [Int] = []
@@ -175,7 +181,8 @@ struct LeaderTests {
     }
 
     @Test(
-        "Known Raft bug: an amnesiac voter. A follower that rejects entries it had acknowledged is probed again and not counted")
+        "Known Raft bug: an amnesiac voter. A follower that rejects entries it had acknowledged is probed again and not counted"
+    )
     func followerThatLostEntriesIsReprobedAndNotCounted() {
         var harness = RaftHarness(voters: [1, 2, 3, 4, 5])
         harness.becomeLeader(with: [2, 3])
@@ -183,7 +190,8 @@ struct LeaderTests {
         harness.persistAll()
         harness.receive(2, 1, .appendAccepted(matched: 5))
         let output = harness.receive(2, 1, .appendRejected(previous: 5, hint: .origin))
-        #expect(output.sent(to: 2) == [.append(previous: .origin, entries: entries(from: 1, [1, 1, 1, 1, 1]), commit: 1)])
+        #expect(
+            output.sent(to: 2) == [.append(previous: .origin, entries: entries(from: 1, [1, 1, 1, 1, 1]), commit: 1)])
         harness.receive(3, 1, .appendAccepted(matched: 5))
         #expect(harness.core.committed == 1, "member 2 lost its log, so only two of five have the entries")
         harness.receive(4, 1, .appendAccepted(matched: 5))
@@ -236,7 +244,9 @@ struct FollowerTests {
     @Test("A follower reports entries as committed only once they are locally durable")
     func followerReportsCommitOnlyUpToDurableIndex() {
         var harness = RaftHarness(term: 1)
-        #expect(harness.receive(2, 1, .append(previous: .origin, entries: entries(from: 1, [1, 1]), commit: 2)).committed == nil)
+        #expect(
+            harness.receive(2, 1, .append(previous: .origin, entries: entries(from: 1, [1, 1]), commit: 2)).committed
+                == nil)
         #expect(harness.persist().committed == 2)
     }
 
@@ -244,7 +254,8 @@ struct FollowerTests {
     func truncatedBatchDoesNotMarkReplacementsDurable() {
         var harness = RaftHarness(term: 1)
         harness.receive(2, 1, .append(previous: .origin, entries: entries(from: 1, [1, 1, 1]), commit: 0))
-        let output = harness.receive(3, 2, .append(previous: at(1, in: 1), entries: entries(from: 2, [2, 2, 2]), commit: 4))
+        let output = harness.receive(
+            3, 2, .append(previous: at(1, in: 1), entries: entries(from: 2, [2, 2, 2]), commit: 4))
         #expect(output.persist?.truncateFrom == 2)
         #expect(harness.persist().committed == 1)
         #expect(harness.core.durable == 1, "entries 2 and 3 on disk are from term 1 and have been replaced")
@@ -256,7 +267,8 @@ struct FollowerTests {
         var harness = RaftHarness(term: 5, commit: 0, log: log([1, 1, 2, 2, 5]))
         let gap = harness.receive(2, 5, .append(previous: at(9, in: 5), entries: [], commit: 0)).send
         #expect(gap.map(\.body) == [.appendRejected(previous: 9, hint: at(5, in: 5))])
-        let conflict = harness.receive(2, 5, .append(previous: at(4, in: 4), entries: entries(from: 5, [5]), commit: 0)).send
+        let conflict = harness.receive(2, 5, .append(previous: at(4, in: 4), entries: entries(from: 5, [5]), commit: 0))
+            .send
         #expect(conflict.map(\.body) == [.appendRejected(previous: 4, hint: at(4, in: 2))])
         let older = harness.receive(2, 5, .append(previous: at(4, in: 1), entries: [], commit: 0)).send
         #expect(older.map(\.body) == [.appendRejected(previous: 4, hint: at(2, in: 1))])
@@ -265,7 +277,8 @@ struct FollowerTests {
     @Test("An append below the commit index or the compaction point is accepted up to the commit index")
     func appendBelowCommitIndexIsAccepted() {
         var harness = RaftHarness(term: 2, commit: 4, log: log([2, 2], compacted: at(3, in: 1)), applied: 3)
-        let known = harness.receive(2, 2, .append(previous: at(1, in: 1), entries: entries(from: 2, [1, 1]), commit: 4))
+        let known = harness.receive(
+            2, 2, .append(previous: at(1, in: 1), entries: entries(from: 2, [1, 1]), commit: 4))
         #expect(known.send.map(\.body) == [.appendAccepted(matched: 4)])
         let overlapping = harness.receive(
             2, 2, .append(previous: at(1, in: 1), entries: entries(from: 2, [1, 1, 2, 2, 2]), commit: 6))
@@ -281,10 +294,12 @@ struct FollowerTests {
         var harness = RaftHarness(term: 2, commit: 3, log: TermRuns(compacted: at(3, in: 1)), applied: 3)
         let output = harness.receive(2, 2, .heartbeat(round: 1, commit: 9))
         #expect(output.committed == nil && harness.core.committed == 3)
-        #expect(output.send.map(\.body) == [.heartbeatReply(round: 1), .appendRejected(previous: 9, hint: at(3, in: 1))])
+        #expect(
+            output.send.map(\.body) == [.heartbeatReply(round: 1), .appendRejected(previous: 9, hint: at(3, in: 1))])
         harness.receive(2, 2, .append(previous: at(3, in: 1), entries: entries(from: 4, [2]), commit: 9))
         #expect(harness.persist().committed == 4)
-        // The entries after the compaction point come from a deposed leader. Different entries were committed at those indexes.
+        // The entries after the compaction point come from a deposed leader. Different entries were committed at those
+        // indexes.
         var stale = RaftHarness(term: 2, commit: 3, log: log([1, 1], compacted: at(3, in: 1)), applied: 3)
         stale.receive(2, 2, .heartbeat(round: 1, commit: 9))
         #expect(stale.core.committed == 3)
@@ -306,7 +321,8 @@ struct FollowerTests {
     func malformedMessagesDoNotTrap(seed: UInt64) {
         var generator = SeededGenerator(seed: seed)
         var harness = RaftHarness(
-            voters: [1, 2, 3], term: 2, commit: 2, log: log([1, 1, 2, 2], compacted: at(1, in: 1)), applied: 1, seed: seed)
+            voters: [1, 2, 3], term: 2, commit: 2, log: log([1, 1, 2, 2], compacted: at(1, in: 1)), applied: 1,
+            seed: seed)
         if seed % 2 == 0 { harness.becomeLeader() }
         for _ in 0..<300 {
             harness.step(.received(MessageFuzzer.message(&generator)), after: generator.next() % 40)
@@ -329,12 +345,15 @@ enum MessageFuzzer {
         }
     }
 
-    static func position(_ generator: inout SeededGenerator) -> LogPosition { at(number(&generator), in: number(&generator)) }
+    static func position(_ generator: inout SeededGenerator) -> LogPosition {
+        at(number(&generator), in: number(&generator))
+    }
 
     static func message(_ generator: inout SeededGenerator) -> Message {
         let term = generator.once(in: 3) ? number(&generator) : UInt64.random(in: 2...6, using: &generator)
         let from = generator.once(in: 10) ? number(&generator) : UInt64.random(in: 1...4, using: &generator)
-        return Message(from: MemberID(from), to: generator.once(in: 30) ? 2 : 1, term: Term(term), body: body(&generator))
+        return Message(
+            from: MemberID(from), to: generator.once(in: 30) ? 2 : 1, term: Term(term), body: body(&generator))
     }
 
     private static func body(_ generator: inout SeededGenerator) -> Message.Body {
@@ -350,7 +369,8 @@ enum MessageFuzzer {
         case 11: .heartbeatReply(round: number(&generator))
         case 12: .readIndexReply(context: number(&generator), index: Index(number(&generator)))
         case 13: .timeoutNow
-        default: generator.once(in: 2) ? .snapshotInstalled(position(&generator)) : .readIndex(context: number(&generator))
+        default:
+            generator.once(in: 2) ? .snapshotInstalled(position(&generator)) : .readIndex(context: number(&generator))
         }
     }
 
@@ -406,7 +426,8 @@ struct HeldEntriesTests {
             #expect(appends(harness.step(.tick, after: 110)).isEmpty)
             let output =
                 isByTime
-                ? harness.receive(2, 1, .heartbeatReply(round: 1), after: 200) : harness.step(.sent(2, after: 1, upTo: 2))
+                ? harness.receive(2, 1, .heartbeatReply(round: 1), after: 200)
+                : harness.step(.sent(2, after: 1, upTo: 2))
             #expect(appends(output) == [3...4])
         }
     }

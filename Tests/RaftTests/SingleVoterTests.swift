@@ -140,8 +140,10 @@ struct SingleVoterWriteTests {
         var harness = RaftHarness(voters: [1], learners: [2])
         harness.becomeLeader(with: [])
         harness.propose(3)
-        #expect(harness.receive(2, 1, .readIndex(context: 8)).sent(to: 2).contains(.readIndexReply(context: 8, index: 1)))
+        #expect(
+            harness.receive(2, 1, .readIndex(context: 8)).sent(to: 2).contains(.readIndexReply(context: 8, index: 1)))
         #expect(harness.persist().committed == 4)
-        #expect(harness.receive(2, 1, .readIndex(context: 9)).sent(to: 2).contains(.readIndexReply(context: 9, index: 4)))
+        #expect(
+            harness.receive(2, 1, .readIndex(context: 9)).sent(to: 2).contains(.readIndexReply(context: 9, index: 4)))
     }
 }

@@ -2,14 +2,15 @@ import Raft
 
 /// Checks of the safety properties in thesis figure 3.2.
 extension SmallCluster {
-    /// Election Safety and Leader Completeness: each term has at most one leader, which has every entry committed in earlier
-    /// terms. A leader of an older term may still be elected, but commits nothing.
+    /// Election Safety and Leader Completeness: each term has at most one leader, which has every entry committed in
+    /// earlier terms. A leader of an older term may still be elected, but commits nothing.
     func checkLeader(_ id: MemberID, _ term: Term) {
         if let other = leaders[term], other != id { recordViolation("\(id) and \(other) both lead in term \(term)") }
         leaders[term] = id
         guard checksSafety, let core = self[id].core else { return }
         for (entry, committed) in zip(history, committedIn)
-        where committed < term && entry.position.index > core.log.compacted.index && !core.log.contains(entry.position) {
+        where committed < term && entry.position.index > core.log.compacted.index && !core.log.contains(entry.position)
+        {
             return recordViolation("\(id) leads in \(term) without the committed entry \(entry.position.index)")
         }
     }
@@ -29,7 +30,9 @@ extension SmallCluster {
             }
             let offset = Int(next.value) - 1
             if offset < history.count {
-                if history[offset] != entry { recordViolation("\(member.id) applies \(entry), others \(history[offset])") }
+                if history[offset] != entry {
+                    recordViolation("\(member.id) applies \(entry), others \(history[offset])")
+                }
             } else if offset == history.count {
                 history.append(entry)
                 committedIn.append(member.core?.term ?? entry.position.term)

@@ -17,7 +17,9 @@ struct TestDisk {
     }
 
     func configuration(at index: Index) -> Configuration {
-        entries.prefix { $0.position.index <= index }.reduce(compactedConfiguration) { $1.change.map($0.applying) ?? $0 }
+        entries.prefix { $0.position.index <= index }.reduce(compactedConfiguration) {
+            $1.change.map($0.applying) ?? $0
+        }
     }
 
     var termRuns: TermRuns {
@@ -61,8 +63,8 @@ final class TestMember {
     init(id: MemberID) { self.id = id }
 }
 
-/// A deterministic simulation of cores, disks and a network, in one thread and virtual time. Failed checks are recorded in
-/// `violations` with their time.
+/// A deterministic simulation of cores, disks and a network, in one thread and virtual time. Failed checks are recorded
+/// in `violations` with their time.
 final class SmallCluster {
     enum Event {
         case message(Message)
@@ -116,7 +118,8 @@ final class SmallCluster {
             let member = TestMember(id: MemberID(UInt64(number)))
             if number <= voters {
                 for (slot, id) in ids.enumerated() {
-                    member.disk.entries.append(EntryHeader(position: at(UInt64(slot + 1), in: 1), change: .addVoter(id)))
+                    member.disk.entries.append(
+                        EntryHeader(position: at(UInt64(slot + 1), in: 1), change: .addVoter(id)))
                 }
                 member.disk.hardState = HardState(term: 1, vote: .none, commit: Index(UInt64(voters)))
                 history = member.disk.entries
@@ -144,7 +147,8 @@ final class SmallCluster {
         members[slot].core = RaftCore(
             id: id, settings: settings, hardState: disk.hardState, log: disk.termRuns,
             configuration: isFromCompactionPoint ? disk.compactedConfiguration : disk.configuration(at: disk.applied),
-            changes: disk.entries.compactMap { entry in entry.change.map { (entry.position.index, $0) } }, applied: disk.applied,
+            changes: disk.entries.compactMap { entry in entry.change.map { (entry.position.index, $0) } },
+            applied: disk.applied,
             now: now, seed: generator.next())
         members[slot].isUp = true
         members[slot].wakeUp = members[slot].core?.wakeUp
@@ -206,13 +210,16 @@ final class SmallCluster {
         if let index = output.committed { commit(upTo: index, slot) }
         for (context, index) in output.readsReleased { release(context, index, slot) }
         for context in output.readsFailed {
-            if openReads.removeValue(forKey: context) == nil { recordViolation("\(id) failed the unknown read \(context)") }
+            if openReads.removeValue(forKey: context) == nil {
+                recordViolation("\(id) failed the unknown read \(context)")
+            }
             readsFailed += 1
         }
         for member in output.needSnapshot {
             let term = members[slot].core?.term ?? 0
             queue.add(
-                .snapshotOfferArrives(from: id, incarnation: incarnation, term: term, to: member), at: now + 20 + delay(200))
+                .snapshotOfferArrives(from: id, incarnation: incarnation, term: term, to: member),
+                at: now + 20 + delay(200))
         }
         if let position = output.installSnapshot, let configuration = offered[id] {
             queue.add(.install(id, incarnation: incarnation, position, configuration), at: now + delay(300))
@@ -237,7 +244,9 @@ final class SmallCluster {
         let batch = members[slot].writes.removeFirst()
         let member = members[slot]
         if let state = batch.hardState {
-            if state.term < member.disk.hardState.term { recordViolation("\(member.id) goes back to term \(state.term)") }
+            if state.term < member.disk.hardState.term {
+                recordViolation("\(member.id) goes back to term \(state.term)")
+            }
             member.disk.hardState = state
         }
         if let index = batch.truncateFrom { member.disk.truncate(from: index) }
@@ -308,7 +317,9 @@ final class SmallCluster {
         now = end
     }
 
-    private func isCurrent(_ id: MemberID, _ incarnation: Int) -> Bool { self[id].isUp && self[id].incarnation == incarnation }
+    private func isCurrent(_ id: MemberID, _ incarnation: Int) -> Bool {
+        self[id].isUp && self[id].incarnation == incarnation
+    }
 
     private func handle(_ event: Event) {
         switch event {
@@ -332,8 +343,10 @@ final class SmallCluster {
             let batch = members[slot(id)].written.removeFirst()
             for message in batch.sendAfter { post(message) }
             deliver(.persisted(batch.ticket), to: id)
-        case .snapshotOfferArrives(let from, let incarnation, let term, let to): offerSnapshot(from, incarnation, term, to)
-        case .install(let id, let incarnation, let position, let configuration): install(id, incarnation, position, configuration)
+        case .snapshotOfferArrives(let from, let incarnation, let term, let to):
+            offerSnapshot(from, incarnation, term, to)
+        case .install(let id, let incarnation, let position, let configuration):
+            install(id, incarnation, position, configuration)
         case .input(let id, let incarnation, let input): if isCurrent(id, incarnation) { deliver(input, to: id) }
         }
     }

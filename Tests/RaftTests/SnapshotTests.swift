@@ -143,7 +143,9 @@ struct SnapshotSenderTests {
     func conflictAtCompactionPointRequiresSnapshot() {
         var harness = leader()
         let first = harness.receive(3, 3, .appendRejected(previous: 12, hint: at(12, in: 1)))
-        #expect(first.sent(to: 3).first == .append(previous: at(10, in: 2), entries: entries(from: 11, [2, 2, 3]), commit: 13))
+        #expect(
+            first.sent(to: 3).first
+                == .append(previous: at(10, in: 2), entries: entries(from: 11, [2, 2, 3]), commit: 13))
         #expect(harness.receive(3, 3, .appendRejected(previous: 10, hint: at(10, in: 1))).needSnapshot == [3])
     }
 
@@ -152,7 +154,8 @@ struct SnapshotSenderTests {
         var (harness, _) = leaderAfterRejection()
         harness.step(.snapshotSent(3, at(12, in: 2), succeeded: true))
         let output = harness.receive(3, 3, .snapshotInstalled(at(12, in: 2)))
-        #expect(output.sent(to: 3).contains(.append(previous: at(12, in: 2), entries: entries(from: 13, [3]), commit: 13)))
+        #expect(
+            output.sent(to: 3).contains(.append(previous: at(12, in: 2), entries: entries(from: 13, [3]), commit: 13)))
     }
 
     @Test("A snapshot that is sent but not yet installed is neither counted nor resent")

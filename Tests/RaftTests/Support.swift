@@ -31,14 +31,17 @@ struct RaftHarness {
     static let id: MemberID = 1
 
     init(
-        voters: [MemberID] = [1, 2, 3], learners: [MemberID] = [], term: UInt64 = 0, vote: MemberID = .none, commit: UInt64 = 0,
+        voters: [MemberID] = [1, 2, 3], learners: [MemberID] = [], term: UInt64 = 0, vote: MemberID = .none,
+        commit: UInt64 = 0,
         log: TermRuns = TermRuns(), changes: [(Index, ConfigurationChange)] = [], applied: Index = 0,
         settings: CoreSettings = CoreSettings(), seed: UInt64 = 7
     ) {
         core = RaftCore(
-            id: RaftHarness.id, settings: settings, hardState: HardState(term: Term(term), vote: vote, commit: Index(commit)),
+            id: RaftHarness.id, settings: settings,
+            hardState: HardState(term: Term(term), vote: vote, commit: Index(commit)),
             log: log,
-            configuration: Configuration(voters: voters, learners: learners), changes: changes, applied: applied, now: 1000,
+            configuration: Configuration(voters: voters, learners: learners), changes: changes, applied: applied,
+            now: 1000,
             seed: seed)
     }
 
@@ -52,7 +55,9 @@ struct RaftHarness {
     }
 
     @discardableResult
-    mutating func receive(_ from: MemberID, _ term: UInt64, _ body: Message.Body, after milliseconds: UInt64 = 0) -> CoreOutput {
+    mutating func receive(_ from: MemberID, _ term: UInt64, _ body: Message.Body, after milliseconds: UInt64 = 0)
+        -> CoreOutput
+    {
         step(.received(Message(from: from, to: RaftHarness.id, term: Term(term), body: body)), after: milliseconds)
     }
 
@@ -85,10 +90,13 @@ struct RaftHarness {
         return output
     }
 
-    /// Wins an election with the votes of `voters`, and makes the term's no-op entry durable locally and on those voters.
+    /// Wins an election with the votes of `voters`, and makes the term's no-op entry durable locally and on those
+    /// voters.
     mutating func becomeLeader(with voters: [MemberID] = [2]) {
         step(.campaign)
-        for voter in voters where core.role == .preCandidate { receive(voter, core.term.value, .preVoteReply(granted: true)) }
+        for voter in voters where core.role == .preCandidate {
+            receive(voter, core.term.value, .preVoteReply(granted: true))
+        }
         persistAll()
         for voter in voters where core.role == .candidate { receive(voter, core.term.value, .voteReply(granted: true)) }
         persistAll()

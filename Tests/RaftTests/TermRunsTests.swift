@@ -9,8 +9,10 @@ struct TermRunsTests {
     @Test("Terms are known for the log's entries and the compaction point only")
     func termIsKnownOnlyFromCompactionPointToLastIndex() {
         #expect(termRuns.runs.count == 3)
-        #expect((9...17 as ClosedRange<UInt64>).map { termRuns.term(at: Index($0)) } == [nil, 1, 2, 2, 4, 4, 4, 7, nil])
-        #expect(termRuns.contains(at(15, in: 4)) && !termRuns.contains(at(15, in: 7)) && !termRuns.contains(at(17, in: 7)))
+        #expect(
+            (9...17 as ClosedRange<UInt64>).map { termRuns.term(at: Index($0)) } == [nil, 1, 2, 2, 4, 4, 4, 7, nil])
+        #expect(
+            termRuns.contains(at(15, in: 4)) && !termRuns.contains(at(15, in: 7)) && !termRuns.contains(at(17, in: 7)))
     }
 
     @Test("Truncating and appending the same entries gives an equal value")

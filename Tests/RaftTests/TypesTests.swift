@@ -9,7 +9,9 @@ struct TypesTests {
         #expect(MemberID(0xabc).description == "abc")
         #expect(MemberID(hex: "8e9e05c52164694d") == MemberID(0x8e9e_05c5_2164_694d))
         #expect(MemberID(hex: "ffffffffffffffff") == MemberID(.max))
-        for text in ["", "8e9e05c52164694d0", "xyz", "-1 ", "0x1", "+1", "-0"] { #expect(MemberID(hex: text) == nil, "\(text)") }
+        for text in ["", "8e9e05c52164694d0", "xyz", "-1 ", "0x1", "+1", "-0"] {
+            #expect(MemberID(hex: text) == nil, "\(text)")
+        }
     }
 
     @Test("The previous index saturates at zero")

@@ -13,7 +13,8 @@ import TestDoubles
 import TestSupport
 import V2Store
 
-/// A random log for both APIs, with v3 compactions and leader changes, and the state of in-memory models after each entry.
+/// A random log for both APIs, with v3 compactions and leader changes, and the state of in-memory models after each
+/// entry.
 struct ModelLog {
     struct State: Equatable {
         var nodes = MemoryNodeTable()
@@ -65,7 +66,8 @@ struct ModelLog {
 
     /// - Parameters:
     ///   - fork: From this index on, the entries are those of another seed.
-    ///   - forcedAt: The index of a membership entry without a time, with which `--force-new-cluster` starts a new timeline.
+    ///   - forcedAt: The index of a membership entry without a time, with which `--force-new-cluster` starts a new
+    ///     timeline.
     ///   - clockSteps: The seconds by which the time of day is stepped, by index.
     init(seed: UInt64 = 1, count: Int = 60, fork: Int? = nil, forcedAt: Int? = nil, clockSteps: [Int: Int] = [:]) {
         var tree = KeyTree(table: MemoryNodeTable(), index: 0)
@@ -86,7 +88,8 @@ struct ModelLog {
             } else if let step = clockSteps[index] {
                 let second = HistorySettings.second
                 payload = ClockCodec.encode(
-                    step: Int64(step) * second, ttlClockOffset: Int64(-shift) * second, time: time, request: UInt64(index))
+                    step: Int64(step) * second, ttlClockOffset: Int64(-shift) * second, time: time,
+                    request: UInt64(index))
             } else if index % 17 == 0 {
                 payload = .empty
                 term = term + 1
@@ -121,10 +124,12 @@ struct ArchivingMember {
     /// - Parameters:
     ///   - segmentEnds: The indexes at which segments end. The state database has the entries up to the last of them.
     ///   - bases: The segment ends at which the member made a base snapshot.
-    ///   - crashAfter: A segment end to which the state database fell back in a crash, so that the next segments overlap.
+    ///   - crashAfter: A segment end to which the state database fell back in a crash, so that the next segments
+    ///     overlap.
     ///   - compactedUpTo: The index up to which the log is compacted.
     init(
-        _ path: String, _ log: ModelLog, member: UInt64 = 1, cluster: UInt64 = 99, segmentEnds: [Int] = [15, 30, 45, 60],
+        _ path: String, _ log: ModelLog, member: UInt64 = 1, cluster: UInt64 = 99,
+        segmentEnds: [Int] = [15, 30, 45, 60],
         bases: [Int] = [30], crashAfter: Int? = nil, compactedUpTo: Index = 0
     ) throws {
         directory = DataDirectory(path: path)

@@ -15,8 +15,10 @@ private final class CompressedArchive {
 
     init(_ log: ModelLog = ModelLog()) throws {
         self.log = log
-        path = try ArchivingMember(scratch("a"), log, segmentEnds: (1...30).map { 2 * $0 }, bases: [10, 20, 30, 40, 50])
-            .archive(to: scratch("archive"))
+        path = try ArchivingMember(
+            scratch("a"), log, segmentEnds: (1...30).map { 2 * $0 }, bases: [10, 20, 30, 40, 50]
+        )
+        .archive(to: scratch("archive"))
         for name in names {
             try Zstd.compress("\(path)/\(name)", to: "\(path)/\(name).zst")
             try FileOperations.remove("\(path)/\(name)")
@@ -56,7 +58,9 @@ struct ArchiveLifeCycleTests {
         for moment in [Moment.index(43), .time(ModelLog.time(43))] {
             archive.fetched = []
             try archive.expectRestore(ArchiveRestore("remote", source: archive.remote(), to: moment), gives: 43)
-            #expect(archive.fetched.count { $0.hasPrefix("base") } == 1 && archive.fetched.count <= 11, "\(archive.fetched)")
+            #expect(
+                archive.fetched.count { $0.hasPrefix("base") } == 1 && archive.fetched.count <= 11, "\(archive.fetched)"
+            )
             #expect(Set(archive.fetched).count == archive.fetched.count)
         }
     }
@@ -65,8 +69,12 @@ struct ArchiveLifeCycleTests {
         let archive = try CompressedArchive()
         for count: UInt64 in [1, 500] {
             archive.fetched = []
-            let missing = (61..<61 + count).map { ArchivingMember.segment($0, $0).dropFirst() + ".zst" }.map { String($0) }
-            #expect(failure { try ArchiveRestore("remote", source: archive.remote(adding: missing)) }.contains("cannot fetch"))
+            let missing = (61..<61 + count).map { ArchivingMember.segment($0, $0).dropFirst() + ".zst" }.map {
+                String($0)
+            }
+            #expect(
+                failure { try ArchiveRestore("remote", source: archive.remote(adding: missing)) }.contains(
+                    "cannot fetch"))
             #expect(archive.fetched.count < 20)
         }
     }
@@ -91,13 +99,18 @@ struct ArchiveLifeCycleTests {
         let whole = try timeline.open().history
         // Each search decompresses several files. Every third second falls on both entries of a segment in turn.
         let edges: [Int] = Array(steps.keys) + [0, 61]
-        func isChosen(_ number: Int) -> Bool { Soak.isEnabled || number % 3 == 0 || edges.contains { abs($0 - number) <= 1 } }
+        func isChosen(_ number: Int) -> Bool {
+            Soak.isEnabled || number % 3 == 0 || edges.contains { abs($0 - number) <= 1 }
+        }
         var times = Set<Int64>()
         for second in -1...62 where isChosen(second) { times.insert(ModelLog.time(second)) }
-        for (offset, entry) in archive.log.entries.enumerated() where isChosen(offset + 1) { times.insert(entry.payload.time) }
+        for (offset, entry) in archive.log.entries.enumerated() where isChosen(offset + 1) {
+            times.insert(entry.payload.time)
+        }
         for time in times.sorted() {
             let part = try timeline.open(timeline.range(around: .time(time), in: .v3), withBases: false).history
-            #expect((try? part.index(at: .time(time), in: .v3)) == (try? whole.index(at: .time(time), in: .v3)), "\(time)")
+            #expect(
+                (try? part.index(at: .time(time), in: .v3)) == (try? whole.index(at: .time(time), in: .v3)), "\(time)")
         }
     }
 
@@ -119,7 +132,10 @@ struct ArchiveLifeCycleTests {
             #expect(verification.problems == [] && verification.timelines.first?.replays.map(\.start.index) == [40])
             #expect(verification.notices.map { $0.contains("were not verified") } == [true], "\(verification.notices)")
         }
-        #expect(try RestoreVerification(archive.path, since: .index(999)).timelines.first?.replays.map(\.start.index) == [50])
+        #expect(
+            try RestoreVerification(archive.path, since: .index(999)).timelines.first?.replays.map(\.start.index) == [
+                50
+            ])
         #expect(try RestoreVerification(archive.path, since: .index(27)).problems != [])
     }
 
@@ -145,7 +161,9 @@ struct ArchiveLifeCycleTests {
             if hasGap { try? FileOperations.remove(archive.path + ArchivingMember.segment(49, 50) + ".zst") }
         }
         #expect(verification.timelines.map(\.bases) == [3])
-        #expect(verification.problems.map { $0.contains("has a gap") } == (hasGap ? [true] : []), "\(verification.problems)")
+        #expect(
+            verification.problems.map { $0.contains("has a gap") } == (hasGap ? [true] : []), "\(verification.problems)"
+        )
     }
 
     @Test func interruptedPruningLeavesNoGapAndIsContinued() throws {
@@ -154,7 +172,8 @@ struct ArchiveLifeCycleTests {
         try #require(files.count == 11)
         while !files.isEmpty {
             try FileOperations.remove(archive.path + "/" + files.removeFirst().name)
-            #expect(try ArchivedTimeline(archive.path).outline().gaps == [] && archive.pruning(seconds: 25).files == files)
+            #expect(
+                try ArchivedTimeline(archive.path).outline().gaps == [] && archive.pruning(seconds: 25).files == files)
         }
     }
 
@@ -185,7 +204,9 @@ struct ArchiveLifeCycleTests {
                 try FileOperations.copy(archive.path + "/" + name, to: target)
             })
         let timeline = try ArchivedTimeline(archive.path, source: source)
-        let text = failure { try ArchivePruning(timeline, retention: 15 * HistorySettings.second, now: ModelLog.time(60)) }
+        let text = failure {
+            try ArchivePruning(timeline, retention: 15 * HistorySettings.second, now: ModelLog.time(60))
+        }
         #expect(text.contains("nothing was removed") && text.contains("Input/output error"), "\(text)")
 
         try Files.write([1, 2, 3], to: archive.path + young)
@@ -234,7 +255,8 @@ struct ArchiveLifeCycleTests {
         let archive = try CompressedArchive()
         let mixed = archive.scratch("mixed")
         let name = ArchivingMember.segment(1, 10, member: 2)
-        let other = try ArchivingMember(archive.scratch("b"), ModelLog(seed: 2), member: 2, segmentEnds: [10], bases: [])
+        let other = try ArchivingMember(
+            archive.scratch("b"), ModelLog(seed: 2), member: 2, segmentEnds: [10], bases: [])
         try FileOperations.rename(archive.path, to: mixed)
         try FileOperations.copy(other.directory.history + name, to: mixed + name)
         #expect(failure { try ArchiveRestore(mixed) }.contains(name))
@@ -260,6 +282,9 @@ struct ArchiveLifeCycleTests {
         let archive = try CompressedArchive()
         try FileOperations.remove(archive.path + ArchivingMember.segment(47, 48) + ".zst")
         try archive.pruning(seconds: 15).removeFiles()
-        #expect(try ArchivedTimeline(archive.path).open().restorable.map { $0.start.index...$0.end.index } == [30...46, 50...60])
+        #expect(
+            try ArchivedTimeline(archive.path).open().restorable.map { $0.start.index...$0.end.index } == [
+                30...46, 50...60,
+            ])
     }
 }

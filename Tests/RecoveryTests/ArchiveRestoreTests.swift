@@ -19,7 +19,8 @@ struct ArchiveRestoreTests {
         let log = ModelLog(seed: seed)
         // Neither member has all entries, and their segments overlap.
         let timeline = try ArchivingMember(scratch("a"), log, crashAfter: 15).archive(to: scratch("archive"))
-        try ArchivingMember(scratch("b"), log, member: 2, segmentEnds: [22, 48, 55], bases: [48]).archive(to: scratch("archive"))
+        try ArchivingMember(scratch("b"), log, member: 2, segmentEnds: [22, 48, 55], bases: [48]).archive(
+            to: scratch("archive"))
         for name in [ArchivingMember.segment(31, 45), ArchivingMember.segment(1, 22, member: 2)] {
             try FileOperations.remove(timeline + name)
         }
@@ -27,9 +28,11 @@ struct ArchiveRestoreTests {
         for index in 1...60 {
             let plan = try ArchiveRestore(scratch("archive"), to: .index(UInt64(index)))
             let report = try plan.run(as: member, into: scratch("new"))
-            try #require(try ModelLog.State(of: scratch("new"), bump: 1_000_000_000) == log.states[index], "index \(index)")
+            try #require(
+                try ModelLog.State(of: scratch("new"), bump: 1_000_000_000) == log.states[index], "index \(index)")
             #expect(report.replay.start.index == (index < 30 ? 0 : index < 48 ? 30 : 48))
-            #expect(report.replay.comparisons.lastHashIndex ?? 0 >= index, "a recorded hash must confirm index \(index)")
+            #expect(
+                report.replay.comparisons.lastHashIndex ?? 0 >= index, "a recorded hash must confirm index \(index)")
             if index % 20 == 0 { #expect(try Check.run(scratch("new")).findings == []) }
             try FileOperations.removeTree(scratch("new"))
         }
@@ -43,10 +46,13 @@ struct ArchiveRestoreTests {
         func index(_ moment: Moment?, _ space: KeySpace = .v3) throws -> Int {
             Int(try ArchiveRestore(archive, to: moment, in: space).target.index)
         }
-        #expect(try index(nil) == 60 && index(.time(ModelLog.time(99))) == 60 && index(.time(ModelLog.time(40) + 5)) == 40)
+        #expect(
+            try index(nil) == 60 && index(.time(ModelLog.time(99))) == 60 && index(.time(ModelLog.time(40) + 5)) == 40)
         let state = log.states[40]
         #expect(try index(.revision(state.revision)) == log.states.firstIndex { $0.revision == state.revision })
-        #expect(try index(.revision(Int64(state.keysIndex)), .v2) == log.states.firstIndex { $0.keysIndex == state.keysIndex })
+        #expect(
+            try index(.revision(Int64(state.keysIndex)), .v2)
+                == log.states.firstIndex { $0.keysIndex == state.keysIndex })
         #expect(failure { try index(.index(61)) }.contains("ends before that moment"))
         #expect(failure { try index(.time(ModelLog.time(-5))) }.contains("did not exist"))
     }
@@ -54,7 +60,8 @@ struct ArchiveRestoreTests {
     @Test func membersRestoredFromDifferentFilesJoinOneCluster() throws {
         let log = ModelLog()
         try ArchivingMember(scratch("a"), log).archive(to: scratch("one"))
-        try ArchivingMember(scratch("b"), log, member: 2, segmentEnds: [22, 50], bases: [22]).archive(to: scratch("two"))
+        try ArchivingMember(scratch("b"), log, member: 2, segmentEnds: [22, 50], bases: [22]).archive(
+            to: scratch("two"))
         let urls = ["a": ["http://a:1"], "b": ["http://b:1"]]
         func restore(_ archive: String, as name: String, to index: UInt64) throws -> Identity {
             try ArchiveRestore(scratch(archive), to: .index(index))
@@ -91,7 +98,8 @@ struct ArchiveRestoreTests {
         #expect(try ArchiveRestore(ours).bump == 1_000_000_000)
         try FileOperations.makeDirectories(scratch("archive/123456789abcdef0-1234"))
         let plan = try ArchiveRestore(ours)
-        #expect(plan.bump == 2_000_000_000 && plan.notices.contains { $0.contains("123456789abcdef0-1234 is unreadable") })
+        #expect(
+            plan.bump == 2_000_000_000 && plan.notices.contains { $0.contains("123456789abcdef0-1234 is unreadable") })
     }
 
     @Test func restoreOfSeveralMembersRejectsABumpThatAnotherTimelineHasRaised() throws {
@@ -109,17 +117,21 @@ struct ArchiveRestoreTests {
         let archive = try ArchivingMember(scratch("a"), log).archive(to: scratch("archive"))
         _ = try ArchiveRestore(archive, bump: 100).run(as: member, into: scratch("first"))
         _ = try Backup.make(of: scratch("first"), to: scratch("backup"))
-        _ = try Restore(name: nil, peerURLs: nil, token: "t", indexBump: 50).run(scratch("backup"), into: scratch("second"))
+        _ = try Restore(name: nil, peerURLs: nil, token: "t", indexBump: 50).run(
+            scratch("backup"), into: scratch("second"))
         let revisions = try DirectoryStatus(scratch("second")).revisions
         let old = log.states[60].revision
-        #expect(revisions.compacted == old + 100 && revisions.skipped == old + 101..<old + 150 && revisions.current == old + 150)
+        #expect(
+            revisions.compacted == old + 100 && revisions.skipped == old + 101..<old + 150
+                && revisions.current == old + 150)
     }
 }
 
 @Suite("Corrupt archives give an error and never a wrong state")
 struct CorruptArchiveTests {
     enum Corruption: CaseIterable {
-        case truncated, halfPage, empty, garbage, flippedHeader, flippedEntry, flippedStates, missing, renamed, otherCluster
+        case truncated, halfPage, empty, garbage, flippedHeader, flippedEntry, flippedStates, missing, renamed,
+            otherCluster
         case otherTimeline, forked
     }
 
@@ -147,7 +159,8 @@ struct CorruptArchiveTests {
         case .missing: try FileOperations.remove(file)
         case .renamed:
             try FileOperations.rename(
-                file, to: timeline + (name.hasPrefix("/log") ? ArchivingMember.segment(31, 44) : ArchivingMember.base(31)))
+                file,
+                to: timeline + (name.hasPrefix("/log") ? ArchivingMember.segment(31, 44) : ArchivingMember.base(31)))
         case .otherCluster: try replace(with: log, cluster: 98)
         case .otherTimeline: try replace(with: ModelLog(seed: 2))
         case .forked: try replace(with: ModelLog(fork: 20))
@@ -166,12 +179,15 @@ struct CorruptArchiveTests {
         return text
     }
 
-    private func isForeign(_ corruption: Corruption) -> Bool { [.otherCluster, .otherTimeline, .forked].contains(corruption) }
+    private func isForeign(_ corruption: Corruption) -> Bool {
+        [.otherCluster, .otherTimeline, .forked].contains(corruption)
+    }
 
     @Test(arguments: Corruption.allCases)
     func corruptSegmentStopsTheRestoreAndFailsVerification(corruption: Corruption) throws {
         try apply(corruption, to: ArchivingMember.segment(31, 45))
-        let named = corruption == .missing ? "entries 31 to 45 are missing, between 2023-11-14T22:13:50" : "log-00000000000000"
+        let named =
+            corruption == .missing ? "entries 31 to 45 are missing, between 2023-11-14T22:13:50" : "log-00000000000000"
         let text = try restore(to: nil)
         let problems = try RestoreVerification(scratch("archive")).problems
         // The last page may belong to the key index, without which the right state is restored.
@@ -208,15 +224,21 @@ struct CorruptArchiveTests {
         try apply(.missing, to: ArchivingMember.segment(16, 30))
         #expect(try restore(to: nil) == "" && restore(to: 20).contains("entries 16 to 30 are missing"))
         #expect(try ArchiveRestore(timeline).notices.contains { $0.contains("entries 16 to 30 are missing") })
-        #expect(failure { try ArchiveRestore(timeline, to: .time(ModelLog.time(20))) }.contains("entries 16 to 30 are missing"))
+        #expect(
+            failure { try ArchiveRestore(timeline, to: .time(ModelLog.time(20))) }.contains(
+                "entries 16 to 30 are missing"))
     }
 
     @Test(arguments: [Corruption.truncated, .flippedEntry])
     func anotherMembersCopyCoversForACorruptSegment(corruption: Corruption) throws {
-        try ArchivingMember(scratch("b"), log, member: 2, segmentEnds: [33, 44, 50], bases: []).archive(to: scratch("archive"))
+        try ArchivingMember(scratch("b"), log, member: 2, segmentEnds: [33, 44, 50], bases: []).archive(
+            to: scratch("archive"))
         try apply(corruption, to: ArchivingMember.segment(31, 45))
         #expect(try restore(to: nil) == "")
-        #expect(try RestoreVerification(scratch("archive")).problems.contains { $0.contains(ArchivingMember.segment(31, 45)) })
+        #expect(
+            try RestoreVerification(scratch("archive")).problems.contains {
+                $0.contains(ArchivingMember.segment(31, 45))
+            })
     }
 
     /// The page checksums are valid, so only the recorded state hashes can tell.

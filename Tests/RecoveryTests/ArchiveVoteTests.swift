@@ -16,11 +16,13 @@ struct ArchiveVoteTests {
     func onlyTwoGoodCopiesOutvoteIt(corruption: String, goodCopies: Int) throws {
         let log = ModelLog()
         let archive = scratch("archive")
-        let timeline = try ArchivingMember(scratch("bad"), log, member: 3, segmentEnds: [20, 60], bases: []).archive(to: archive)
+        let timeline = try ArchivingMember(scratch("bad"), log, member: 3, segmentEnds: [20, 60], bases: []).archive(
+            to: archive)
         try Connection(timeline + ArchivingMember.segment(21, 60, member: 3), as: .scratch).execute(corruption)
         try ArchivingMember(scratch("a"), log).archive(to: archive)
         if goodCopies == 2 {
-            try ArchivingMember(scratch("b"), log, member: 2, segmentEnds: [22, 48, 60], bases: [48]).archive(to: archive)
+            try ArchivingMember(scratch("b"), log, member: 2, segmentEnds: [22, 48, 60], bases: [48]).archive(
+                to: archive)
         }
         for index in [44, 60] {
             let error = failure {
@@ -28,8 +30,12 @@ struct ArchiveVoteTests {
                     .run(as: Restore(name: nil, peerURLs: nil, token: "t"), into: scratch("new\(index)"))
             }
             try #require(error.isEmpty == (goodCopies == 2), "\(error)")
-            if error.isEmpty { #expect(try ModelLog.State(of: scratch("new\(index)"), bump: 1_000_000_000) == log.states[index]) }
+            if error.isEmpty {
+                #expect(try ModelLog.State(of: scratch("new\(index)"), bump: 1_000_000_000) == log.states[index])
+            }
         }
-        if goodCopies == 2 { #expect(try "\(RestoreVerification(archive).problems)".contains("two other members contradict it")) }
+        if goodCopies == 2 {
+            #expect(try "\(RestoreVerification(archive).problems)".contains("two other members contradict it"))
+        }
     }
 }

@@ -82,10 +82,12 @@ struct CorruptionDetectionTests {
             do {
                 let served = try ServedState(sample.path)
                 #expect(
-                    served == original, "seed \(seed), \(name), byte \(position), bit \(bit): undetected, but the state differs")
+                    served == original,
+                    "seed \(seed), \(name), byte \(position), bit \(bit): undetected, but the state differs")
             } catch {
                 Issue.record(
-                    "seed \(seed), \(name), byte \(position), bit \(bit): the check passed, but reading failed: \(error)")
+                    "seed \(seed), \(name), byte \(position), bit \(bit): the check passed, but reading failed: \(error)"
+                )
             }
         }
         return detected
@@ -106,7 +108,9 @@ struct CorruptionDetectionTests {
         _ = try flipBits(name, .init(unapplied: 0), flips: Soak.count(4, soak: 20))
     }
 
-    @Test("Bit flips after a kill are detected or harmless", arguments: ["log.db", "log.db-wal", "tree.db", "tree.db-wal"])
+    @Test(
+        "Bit flips after a kill are detected or harmless",
+        arguments: ["log.db", "log.db-wal", "tree.db", "tree.db-wal"])
     func bitFlipsAfterKillAreDetectedOrHarmless(name: String) throws {
         _ = try flipBits(name, .init(killed: true), flips: Soak.count(8, soak: 80))
     }
@@ -135,7 +139,9 @@ struct CorruptionDetectionTests {
                 let report = try restore.run(scratch("c"), into: scratch("n\(number)"))
                 #expect(report.backup == manifest, "seed \(seed), byte \(position)")
                 var found = MemoryNodeTable()
-                try KeyListing(scratch("n\(number)")).visit(.root, recursive: true, hidden: true) { found.put($1, at: $0) }
+                try KeyListing(scratch("n\(number)")).visit(.root, recursive: true, hidden: true) {
+                    found.put($1, at: $0)
+                }
                 #expect(found == sample.model.table, "seed \(seed), byte \(position)")
             } catch {
                 rejected += 1

@@ -9,7 +9,8 @@ import Testing
 
 @Suite("Backups with counters out of range")
 struct CounterRangeTests {
-    /// If such a backup were restored, a write would overflow on every member and at every restart, or a read would loop forever.
+    /// If such a backup were restored, a write would overflow on every member and at every restart, or a read would
+    /// loop forever.
     @Test(arguments: [
         "state SET revision = \(Int64.max)", "state SET change = \(Int64.max)", "state SET compacted = -1",
         "revisions SET depth = \(Int64.max)", "revisions SET previous = change", "revisions SET jump = change",

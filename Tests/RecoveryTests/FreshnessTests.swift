@@ -47,7 +47,8 @@ struct FreshnessTests {
     @Test func historyOfAnotherClusterWithTheSameIDProvesNothing() throws {
         let put = MVCCCommand.operation(.put(PutRequest(key: [1], value: [])))
         let other = MVCCCodec.encode(put, time: SampleDirectory.startTime + 1, client: [], request: 0)
-        #expect(try DirectoryStatus(member(logEnd: 7, history: Array(payloads.prefix(4)) + [other, other])).commit == 4)
+        #expect(
+            try DirectoryStatus(member(logEnd: 7, history: Array(payloads.prefix(4)) + [other, other])).commit == 4)
     }
 
     @Test func historyBeyondTheLogIsReplayedAndOtherwiseNamed() throws {

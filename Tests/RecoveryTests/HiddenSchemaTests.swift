@@ -38,23 +38,29 @@ struct HiddenSchemaTests {
         try #require(result == SQLITE_OK, "\(String(cString: sqlite3_errmsg(handle)))")
     }
 
-    /// Runs `sql` on a backup, a snapshot and both databases of a directory. Returns each reader's error, or nil if the reader
-    /// accepts the file.
+    /// Runs `sql` on a backup, a snapshot and both databases of a directory. Returns each reader's error, or nil if the
+    /// reader accepts the file.
     private func errors(after sql: String) throws -> (copies: [String?], start: [String?], check: [Finding]) {
-        let member = try MemberFixture(scratch("d"), [MemberFixture.add(1), MemberFixture.put("v")], commit: 2, applied: 2)
+        let member = try MemberFixture(
+            scratch("d"), [MemberFixture.add(1), MemberFixture.put("v")], commit: 2, applied: 2)
         let directory = member.directory
         let cluster = MemberFixture.identity.cluster
         _ = try Backup.make(of: member.path, to: scratch("backup"))
         try PreparedCopy(
-            .snapshot(log: directory.log), of: directory.stateDatabase, identity: MemberFixture.identity, at: scratch("snapshot")
+            .snapshot(log: directory.log), of: directory.stateDatabase, identity: MemberFixture.identity,
+            at: scratch("snapshot")
         ).save()
-        for file in [scratch("backup"), scratch("snapshot"), directory.stateDatabase, directory.log] { try forge(file, sql) }
+        for file in [scratch("backup"), scratch("snapshot"), directory.stateDatabase, directory.log] {
+            try forge(file, sql)
+        }
         func failure(_ body: () throws -> Void) -> String? {
             do { try body() } catch { return "\(error)" }
             return nil
         }
         let copies = [
-            failure { _ = try Restore(name: nil, peerURLs: nil, token: "t").run(scratch("backup"), into: scratch("new")) },
+            failure {
+                _ = try Restore(name: nil, peerURLs: nil, token: "t").run(scratch("backup"), into: scratch("new"))
+            },
             failure { _ = try SnapshotFile.verify(scratch("snapshot"), cluster: cluster) },
         ]
         let start = [
@@ -75,7 +81,8 @@ struct HiddenSchemaTests {
     @Test func viewBehindASecondRowOfTheMigrationsTableDoesNotRun() throws {
         let member = try MemberFixture(scratch("d"), [MemberFixture.add(1)], commit: 1, applied: 1)
         _ = try Backup.make(of: member.path, to: scratch("backup"))
-        let table = "'table', 'schema_migrations', 'schema_migrations', 2, 'CREATE TABLE IF NOT EXISTS schema_migrations(number)'"
+        let table =
+            "'table', 'schema_migrations', 'schema_migrations', 2, 'CREATE TABLE IF NOT EXISTS schema_migrations(number)'"
         try forge(
             scratch("backup"),
             "DROP TABLE schema_migrations; CREATE VIEW schema_migrations AS SELECT abs(-9223372036854775807 - 1) AS number; "
@@ -90,7 +97,8 @@ struct HiddenSchemaTests {
     }
 
     @Test func inertObjectsDoNotPreventStart() throws {
-        let sql = "CREATE TABLE mine(x UNIQUE); CREATE VIEW my_view AS SELECT 1; CREATE INDEX my_index ON TABLE_NAME(COLUMN_NAME)"
+        let sql =
+            "CREATE TABLE mine(x UNIQUE); CREATE VIEW my_view AS SELECT 1; CREATE INDEX my_index ON TABLE_NAME(COLUMN_NAME)"
         #expect(try errors(after: sql).start == [nil, nil])
     }
 

@@ -15,7 +15,8 @@ struct HistoryReplayTests {
 
     /// A single member whose history and state database end at 55, and whose log has the entries 51 to 60.
     private func member() throws -> DataDirectory {
-        try ArchivingMember(scratch("data"), log, segmentEnds: [15, 30, 45, 55], bases: [15, 30], compactedUpTo: 50).directory
+        try ArchivingMember(scratch("data"), log, segmentEnds: [15, 30, 45, 55], bases: [15, 30], compactedUpTo: 50)
+            .directory
     }
 
     private func removeState(of directory: DataDirectory) throws {
@@ -69,7 +70,8 @@ struct HistoryReplayTests {
         #expect(try Replay().run(directory.path, into: scratch("new")).start == .storedState(55))
         try removeState(of: directory)
         let text = failure { try Replay().run(directory.path, into: scratch("none")) }
-        #expect(text.contains("entries 31 to 45 are missing") && !FileOperations.exists(scratch("none.partial")), "\(text)")
+        #expect(
+            text.contains("entries 31 to 45 are missing") && !FileOperations.exists(scratch("none.partial")), "\(text)")
     }
 
     @Test func historyOfAnotherClusterWithTheSameIDIsRejected() throws {
@@ -97,11 +99,13 @@ struct HistoryReplayTests {
             var replay = Replay(to: moment)
             replay.space = space
             #expect(
-                Int(try replay.run(directory.path, into: scratch("\(number)")).state.applied.index.value) == expected, "\(moment)"
+                Int(try replay.run(directory.path, into: scratch("\(number)")).state.applied.index.value) == expected,
+                "\(moment)"
             )
             #expect(try ModelLog.State(of: scratch("\(number)")) == log.states[expected ?? 0])
         }
-        #expect(failure { try Replay(to: .revision(999)).run(directory.path, into: scratch("late")) }.contains("end at @"))
+        #expect(
+            failure { try Replay(to: .revision(999)).run(directory.path, into: scratch("late")) }.contains("end at @"))
     }
 
     @Test func openSegmentWithHotJournalIsReadWithoutChangingIt() throws {
@@ -114,9 +118,12 @@ struct HistoryReplayTests {
         try writer.execute("PRAGMA cache_size=1")
         writer.releaseCacheMemory()
         try writer.execute("BEGIN; DELETE FROM states; UPDATE log SET value = zeroblob(50000)")
-        for suffix in ["", "-journal"] { try FileOperations.copy(running + suffix, to: directory.history + "/" + name + suffix) }
+        for suffix in ["", "-journal"] {
+            try FileOperations.copy(running + suffix, to: directory.history + "/" + name + suffix)
+        }
         writer.close()
-        try #require(SegmentCatalog(directory: directory.history).list().unreadable.count == 1, "the journal must be hot")
+        try #require(
+            SegmentCatalog(directory: directory.history).list().unreadable.count == 1, "the journal must be hot")
         try removeState(of: directory)
         let before = contents(directory.history)
         #expect(try Replay().run(directory.path, into: scratch("new")).replay.comparisons.lastHashIndex == 55)

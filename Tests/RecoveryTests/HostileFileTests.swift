@@ -59,20 +59,24 @@ struct HostileFileTests {
             "UPDATE hard_state SET \"commit\" = 9223372036854775807", "UPDATE hard_state SET term = -5",
             "UPDATE hard_state SET term = 0", "UPDATE log SET \"index\" = -1 WHERE \"index\" = 7",
             "UPDATE log SET \"index\" = 9223372036854775807 WHERE \"index\" = 300",
-            "UPDATE log SET \"index\" = 9223372036854775807 WHERE \"index\" = 7", "DELETE FROM log WHERE \"index\" = 100",
+            "UPDATE log SET \"index\" = 9223372036854775807 WHERE \"index\" = 7",
+            "DELETE FROM log WHERE \"index\" = 100",
             "UPDATE log SET term = -1 WHERE \"index\" = 9", "UPDATE log SET checksum = -1 WHERE \"index\" = 9",
             "UPDATE log SET kind = 256 WHERE \"index\" = 9", "UPDATE log SET kind = -1",
             "UPDATE log SET version = 9 WHERE \"index\" = 300",
-            "UPDATE log SET request = -1 WHERE \"index\" = 12", "UPDATE log SET time = -9223372036854775808 WHERE \"index\" = 12",
+            "UPDATE log SET request = -1 WHERE \"index\" = 12",
+            "UPDATE log SET time = -9223372036854775808 WHERE \"index\" = 12",
             "INSERT INTO snapshots VALUES (9223372036854775807, 9223372036854775807, 0, '', 0)",
-            "INSERT INTO snapshots VALUES (-9, -9, -9, '', 0)", "INSERT INTO snapshots VALUES (100, 3, 4294967296, '', 0)",
+            "INSERT INTO snapshots VALUES (-9, -9, -9, '', 0)",
+            "INSERT INTO snapshots VALUES (100, 3, 4294967296, '', 0)",
             "INSERT INTO schema_migrations VALUES (99, 'from the future', '')",
             "INSERT INTO schema_migrations VALUES (9223372036854775807, '', '')", "DELETE FROM schema_migrations",
             "DROP TABLE schema_migrations", "DROP TABLE hard_state", "DROP TABLE log",
             "DROP TABLE log; CREATE VIEW log AS \(endlessQuery)",
             "DROP TABLE schema_migrations; CREATE VIEW schema_migrations AS \(endlessQuery)",
             "DROP TABLE identity; CREATE VIEW identity AS \(endlessQuery)",
-            "ALTER TABLE log RENAME COLUMN time TO thyme", "CREATE TRIGGER t AFTER INSERT ON log BEGIN DELETE FROM log; END",
+            "ALTER TABLE log RENAME COLUMN time TO thyme",
+            "CREATE TRIGGER t AFTER INSERT ON log BEGIN DELETE FROM log; END",
         ])
     func invalidLogRowsAreRejected(sql: String) throws {
         let scratch = TestDirectory()
@@ -88,7 +92,8 @@ struct HostileFileTests {
         "Invalid nodes, events or state rows are rejected",
         arguments: [
             "UPDATE state SET applied_index = -1", "UPDATE state SET applied_index = 9223372036854775807",
-            "UPDATE state SET applied_index = 5", "UPDATE state SET applied_term = 9", "UPDATE state SET keys_index = -1",
+            "UPDATE state SET applied_index = 5", "UPDATE state SET applied_term = 9",
+            "UPDATE state SET keys_index = -1",
             "UPDATE state SET keys_index = 9223372036854775807", "UPDATE state SET keys_index = 0",
             "UPDATE state SET history_events = -1",
             "UPDATE state SET state_hash = 'zz'", "UPDATE state SET state_hash = ''", "DELETE FROM state",
@@ -99,10 +104,14 @@ struct HostileFileTests {
             "INSERT INTO nodes VALUES ('x', 'y', 0, '', 1, 1, 1, NULL)",
             "INSERT INTO nodes VALUES ('/', '/', 1, '', 1, 1, 1, NULL)",
             "INSERT INTO nodes VALUES ('/a/', '', 1, '', 1, 1, 1, NULL)",
-            "INSERT INTO nodes VALUES ('/no/such/parent', 'y', 0, 'v', 1, 1, NULL, NULL)", "DELETE FROM nodes WHERE parent = ''",
-            "UPDATE events SET action = 77", "UPDATE events SET action = -1", "UPDATE events SET \"index\" = -\"index\"",
-            "UPDATE events SET \"index\" = 9223372036854775807 WHERE \"index\" = 20", "DELETE FROM events WHERE \"index\" = 20",
-            "UPDATE events SET path = 'no slash'", "UPDATE events SET value = value || 'x'", "UPDATE members SET id = 'zz'",
+            "INSERT INTO nodes VALUES ('/no/such/parent', 'y', 0, 'v', 1, 1, NULL, NULL)",
+            "DELETE FROM nodes WHERE parent = ''",
+            "UPDATE events SET action = 77", "UPDATE events SET action = -1",
+            "UPDATE events SET \"index\" = -\"index\"",
+            "UPDATE events SET \"index\" = 9223372036854775807 WHERE \"index\" = 20",
+            "DELETE FROM events WHERE \"index\" = 20",
+            "UPDATE events SET path = 'no slash'", "UPDATE events SET value = value || 'x'",
+            "UPDATE members SET id = 'zz'",
             "DELETE FROM members", "UPDATE members SET id = '1'", "DROP TABLE events", "DROP VIEW v2_keys",
             "DROP TABLE nodes; CREATE VIEW nodes AS SELECT 1",
             "DROP TABLE state; CREATE VIEW state AS \(endlessQuery)", "CREATE TABLE mine(x)",
@@ -145,8 +154,10 @@ struct HostileFileTests {
                     "", "/", "//", "no slash", "/a/", "/a//b", "/..", "/a/./b", "/_x", "/\0",
                 ].map { Array($0.utf8) }
                 var payload = EntryPayload(
-                    rawKind: round % 3 == 0 ? .random(in: 0...3, using: &generator) : 1, version: round % 5 == 0 ? 2 : 1,
-                    operation: .random(in: 0...9, using: &generator), path: paths.randomElement(using: &generator) ?? [],
+                    rawKind: round % 3 == 0 ? .random(in: 0...3, using: &generator) : 1,
+                    version: round % 5 == 0 ? 2 : 1,
+                    operation: .random(in: 0...9, using: &generator),
+                    path: paths.randomElement(using: &generator) ?? [],
                     value: bytes(0...20), options: [], time: .random(in: .min ... .max, using: &generator),
                     client: bytes(0...5), request: .random(in: 0...UInt64.max, using: &generator))
                 if round % 4 == 0 { payload.options = bytes(0...20) }
@@ -176,7 +187,9 @@ struct HostileFileTests {
         body()
     }
 
-    @Test("Files overwritten with random bytes cause no crash", arguments: ["log.db", "tree.db", "log.db-wal", "tree.db-wal"])
+    @Test(
+        "Files overwritten with random bytes cause no crash",
+        arguments: ["log.db", "tree.db", "log.db-wal", "tree.db-wal"])
     func randomFileContentsDoNotCrash(name: String) throws {
         let seed = UInt64.random(in: 0...UInt64.max)
         print("random bytes in \(name), seed \(seed)")
@@ -228,7 +241,8 @@ struct HostileFileTests {
     @Test(
         "A tampered backup is rejected and leaves no directory",
         arguments: [
-            "DROP TABLE backup", "DELETE FROM backup", "UPDATE backup SET applied_index = -1", "UPDATE backup SET nodes = -1",
+            "DROP TABLE backup", "DELETE FROM backup", "UPDATE backup SET applied_index = -1",
+            "UPDATE backup SET nodes = -1",
             "UPDATE backup SET keys_index = 9223372036854775807", "UPDATE backup SET member_id = 'q'",
             "UPDATE backup SET time = 1",
             "UPDATE backup SET schema = 9223372036854775807", "UPDATE backup SET state_hash = ''",
@@ -257,7 +271,8 @@ struct HostileFileTests {
         let scratch = TestDirectory()
         let restore = Restore(name: "n", peerURLs: ["http://localhost:2380"], token: "t")
         let sample = try SampleDirectory(scratch("d"))
-        try Data("no database, but long enough to be taken for one".utf8).write(to: URL(fileURLWithPath: scratch("text")))
+        try Data("no database, but long enough to be taken for one".utf8).write(
+            to: URL(fileURLWithPath: scratch("text")))
         try Data().write(to: URL(fileURLWithPath: scratch("empty")))
         mkfifo(scratch("pipe"), 0o600)
         let invalidFiles = ["text", "empty", "pipe", "missing"].map { scratch($0) }

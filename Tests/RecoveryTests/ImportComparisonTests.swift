@@ -6,11 +6,14 @@ import Testing
 @Suite("The comparison of the members' data before an import")
 struct ImportComparisonTests {
     /// One of three members. Its history differs from the true one from the revision `corruption` on.
-    private func vote(_ member: UInt64, _ revisions: ClosedRange<Int64> = 0...9, corruption: Int64 = .max, alarms: [UInt64] = [])
+    private func vote(
+        _ member: UInt64, _ revisions: ClosedRange<Int64> = 0...9, corruption: Int64 = .max, alarms: [UInt64] = []
+    )
         -> ImportVote
     {
         let log = ImportVote.Log(
-            lastTerm: 2, lastIndex: UInt64(revisions.upperBound), committed: 0, applied: 0, term: 2, voterSets: [[1, 2, 3]],
+            lastTerm: 2, lastIndex: UInt64(revisions.upperBound), committed: 0, applied: 0, term: 2,
+            voterSets: [[1, 2, 3]],
             peers: [])
         var vote = ImportVote(cluster: 7, member: member, log: log, memberIDs: [1, 2, 3])
         vote.contents.compacted = revisions.lowerBound

@@ -5,9 +5,12 @@ import Testing
 
 @Suite("The election of the source of an import")
 struct ImportVoteTests {
-    private static func vote(_ member: UInt64, term: UInt64 = 2, index: UInt64, voters: [[UInt64]] = [[1, 2, 3]]) -> ImportVote {
+    private static func vote(_ member: UInt64, term: UInt64 = 2, index: UInt64, voters: [[UInt64]] = [[1, 2, 3]])
+        -> ImportVote
+    {
         let log = ImportVote.Log(
-            lastTerm: term, lastIndex: index, committed: 0, applied: 0, term: term + member, voterSets: voters, peers: [])
+            lastTerm: term, lastIndex: index, committed: 0, applied: 0, term: term + member, voterSets: voters,
+            peers: [])
         return ImportVote(cluster: 7, member: member, log: log, memberIDs: voters.last ?? [])
     }
 
@@ -16,12 +19,16 @@ struct ImportVoteTests {
         var votes = votes
         while true {
             let before = votes
-            for position in votes.indices { votes[position].update(with: votes.filter { $0.member != votes[position].member }) }
+            for position in votes.indices {
+                votes[position].update(with: votes.filter { $0.member != votes[position].member })
+            }
             if votes == before { return votes }
         }
     }
 
-    @Test("A majority elects its most recent log, in which a later term beats more entries, and continues in the highest term")
+    @Test(
+        "A majority elects its most recent log, in which a later term beats more entries, and continues in the highest term"
+    )
     func majorityElectsItsMostRecentLog() {
         let votes = Self.settle([Self.vote(1, term: 3, index: 10), Self.vote(3, term: 2, index: 50)])
         #expect(votes.map(\.source?.member) == [1, 1] && votes[0].source?.index == 10 && votes[0].source?.term == 5)
@@ -72,7 +79,9 @@ struct ImportVoteTests {
             let votes = Self.settle(history.compactMap(\.last))
             let winner = votes.first { $0.member == votes[0].source?.member }?.log
             #expect(Set(votes.map(\.source?.member)).count == 1)
-            let covered = votes.count { ($0.log.lastTerm, $0.log.lastIndex) <= (winner?.lastTerm ?? 0, winner?.lastIndex ?? 0) }
+            let covered = votes.count {
+                ($0.log.lastTerm, $0.log.lastIndex) <= (winner?.lastTerm ?? 0, winner?.lastIndex ?? 0)
+            }
             #expect(covered > ids.count / 2)
         }
     }

@@ -10,7 +10,9 @@ import V2Store
 
 @Suite("Inspecting a data directory")
 struct InspectionTests {
-    @Test("Status reports the state that a server would have after startup, including the log tail", arguments: [false, true])
+    @Test(
+        "Status reports the state that a server would have after startup, including the log tail",
+        arguments: [false, true])
     func statusMatchesStateAfterStartup(killed: Bool) throws {
         let scratch = TestDirectory()
         let sample = try SampleDirectory(scratch("d"), .init(killed: killed))
@@ -120,7 +122,8 @@ struct InspectionTests {
         #expect(parse("2h30m", now: 9_000_000_000_000) == 0)
         #expect(parse("2h30m ago", now: 9_000_000_000_000) == 0)
         for text in [
-            "", "x", "5", "5y", "2024-13-01", "9999-01-01", "99999999999999999999s", "2024-02-29T1", "9223372036854775807d",
+            "", "x", "5", "5y", "2024-13-01", "9999-01-01", "99999999999999999999s", "2024-02-29T1",
+            "9223372036854775807d",
         ] {
             #expect(parse(text, now: 0) == nil, "\(text)")
         }

@@ -17,7 +17,9 @@ struct KeyListing {
     /// The v2 index.
     var index: UInt64 { get throws { try view.current().keysIndex } }
 
-    func node(at path: TreePath) throws -> TreeNode? { try view.state(of: path.bytes, in: .v2, at: last).map(Self.node) }
+    func node(at path: TreePath) throws -> TreeNode? {
+        try view.state(of: path.bytes, in: .v2, at: last).map(Self.node)
+    }
 
     func visit(_ path: TreePath, recursive: Bool, hidden: Bool, _ body: (TreePath, TreeNode) -> Void) throws {
         try view.visitTree(path.bytes, at: last, recursive: recursive, hidden: hidden) {
@@ -25,7 +27,9 @@ struct KeyListing {
         }
     }
 
-    func state(of key: [UInt8]) throws -> KeyValue? { try view.state(of: key, in: .v3, at: last).map { Self.keyValue(key, $0) } }
+    func state(of key: [UInt8]) throws -> KeyValue? {
+        try view.state(of: key, in: .v3, at: last).map { Self.keyValue(key, $0) }
+    }
 
     func hasKeys(prefix: [UInt8]) throws -> Bool { try view.hasKeys(KeySelection(.v3, prefix: prefix), at: last) }
 

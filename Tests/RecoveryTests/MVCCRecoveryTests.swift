@@ -30,11 +30,14 @@ private let history: [MVCCCommand] = [
 ]
 
 /// - Parameter unapplied: Commands that follow `stored` in the log but are not in the state database.
-private func makeDirectory(_ path: String, _ stored: [MVCCCommand], unapplied: [MVCCCommand] = []) throws -> DataDirectory {
+private func makeDirectory(_ path: String, _ stored: [MVCCCommand], unapplied: [MVCCCommand] = []) throws
+    -> DataDirectory
+{
     let directory = DataDirectory(path: path)
     try FileOperations.makeDirectories(directory.member)
     try LogStore.create(
-        directory.log, identity: Identity(member: SampleDirectory.member, cluster: SampleDirectory.cluster, origin: "new cluster")
+        directory.log,
+        identity: Identity(member: SampleDirectory.member, cluster: SampleDirectory.cluster, origin: "new cluster")
     )
     var entries: [LogEntry] = []
     for command in stored + unapplied {
@@ -57,7 +60,8 @@ private func makeDirectory(_ path: String, _ stored: [MVCCCommand], unapplied: [
 struct MVCCListingTests {
     private let scratch = TestDirectory()
 
-    @Test("ls and get list v3 keys across several pages, with the log tail applied", arguments: ["directory", "backup"])
+    @Test(
+        "ls and get list v3 keys across several pages, with the log tail applied", arguments: ["directory", "backup"])
     func listingPagesThroughKeysAndIncludesLogTail(source: String) throws {
         let stored = history + (0..<1100).map { put("k/\($0)", "\($0)") }
         let unapplied = [put("a", "3"), delete("k/5"), put("k/5a", "new"), put("k0", "behind")]
@@ -75,7 +79,9 @@ struct MVCCListingTests {
             #expect(try listing.hasKeys(prefix: bytes(prefix)) != expected.isEmpty, "\(prefix)")
         }
         for key in ["a", "long", "leased", "gone", "k/5", "k/5a", "k/"] {
-            #expect(try listing.state(of: bytes(key)) == model.table.state(of: bytes(key), at: nil, withValue: true), "\(key)")
+            #expect(
+                try listing.state(of: bytes(key)) == model.table.state(of: bytes(key), at: nil, withValue: true),
+                "\(key)")
         }
     }
 
@@ -118,7 +124,10 @@ struct MVCCCorruptionDetectionTests {
         ),
         ("DELETE FROM leases WHERE id = 8", "table state, checksum"),
         ("UPDATE leases SET ttl = 61 WHERE id = 7", "table state, checksum"),
-        ("DELETE FROM leases WHERE id = 7; UPDATE state SET checksum = NULL", "1 keys have a lease that does not exist"),
+        (
+            "DELETE FROM leases WHERE id = 7; UPDATE state SET checksum = NULL",
+            "1 keys have a lease that does not exist"
+        ),
         ("UPDATE state SET compacted = 9, checksum = NULL", "the compaction revision is above"),
     ]
 
@@ -177,7 +186,8 @@ struct MVCCCorruptionDetectionTests {
         var slices = 0
         repeat {
             try PreparedCopy(
-                .base, of: directory.stateDatabase, identity: Identity(member: .none, cluster: ClusterID(0), origin: "test"),
+                .base, of: directory.stateDatabase,
+                identity: Identity(member: .none, cluster: ClusterID(0), origin: "test"),
                 at: scratch("backup\(slices)")
             ).save()
             slices += 1

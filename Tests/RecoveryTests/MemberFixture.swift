@@ -36,7 +36,9 @@ struct MemberFixture {
     ///   - compactedUpTo: The index up to which the log is compacted.
     init(_ path: String, _ payloads: [EntryPayload], commit: Index, applied: Int, compactedUpTo: Index = 0) throws {
         directory = DataDirectory(path: path)
-        entries = payloads.enumerated().map { LogEntry(index: Index(UInt64($0.offset) + 1), term: 2, payload: $0.element) }
+        entries = payloads.enumerated().map {
+            LogEntry(index: Index(UInt64($0.offset) + 1), term: 2, payload: $0.element)
+        }
         hardState = HardState(term: 5, vote: MemberID(2), commit: commit)
         try FileOperations.makeDirectories(directory.member)
         try LogStore.create(directory.log, identity: Self.identity, hardState: hardState, entries: entries)

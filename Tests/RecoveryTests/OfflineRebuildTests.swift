@@ -116,12 +116,16 @@ struct OfflineRebuildTests {
         #expect(server.applier.tree.index == sample.model.index)
         #expect(server.applier.members.map(\.id) == [report.identity.member])
         #expect(server.applier.members.map(\.peerURLs) == [["http://10.0.0.1:2380"]])
-        guard case .cleared = try server.applier.searchEvents(of: TreePath("/a"), recursive: true, since: sample.model.index)
+        guard
+            case .cleared = try server.applier.searchEvents(
+                of: TreePath("/a"), recursive: true, since: sample.model.index)
         else {
             Issue.record("a watcher of the old cluster must get an index-cleared error")
             return
         }
-        guard case .nothing = try server.applier.searchEvents(of: TreePath("/a"), recursive: true, since: sample.model.index + 1)
+        guard
+            case .nothing = try server.applier.searchEvents(
+                of: TreePath("/a"), recursive: true, since: sample.model.index + 1)
         else {
             Issue.record("a watch at the next index must wait")
             return
@@ -198,7 +202,8 @@ struct OfflineRebuildTests {
         #expect(!FileManager.default.fileExists(atPath: scratch("m.partial")))
     }
 
-    @Test("A compacted directory has the same state and identity, and an empty log", arguments: [nil, 100] as [UInt64?])
+    @Test(
+        "A compacted directory has the same state and identity, and an empty log", arguments: [nil, 100] as [UInt64?])
     func compactionKeepsStateAndIdentityAndEmptiesLog(compactedUpTo: UInt64?) throws {
         let scratch = TestDirectory()
         let sample = try SampleDirectory(scratch("d"), .init(compactedUpTo: compactedUpTo, killed: true))

@@ -52,7 +52,8 @@ struct StoreOriginTests {
                     : commands.next(&random, current: model.current, compacted: model.compacted)
                 // The first round keeps the history that the store started with.
                 if round == 0, case .compact = command { continue }
-                let entry = LogEntry(index: stateMachine.applied.index.next, term: 5, payload: MemberFixture.payload(command))
+                let entry = LogEntry(
+                    index: stateMachine.applied.index.next, term: 5, payload: MemberFixture.payload(command))
                 _ = try stateMachine.apply(entry)
                 _ = model.apply(command)
                 if step == 15 { try stateMachine.flush(to: store) }
@@ -81,7 +82,9 @@ struct StoreOriginTests {
     }
 
     /// Returns the path of the resulting state database, and compacts or bumps the model as the operation does.
-    private func prepareStateDatabase(from source: MemberFixture, _ origin: Origin, _ model: inout Model) throws -> String {
+    private func prepareStateDatabase(from source: MemberFixture, _ origin: Origin, _ model: inout Model) throws
+        -> String
+    {
         let new = DataDirectory(path: scratch("new"))
         var bump: Int64 = 0
         func restore(_ file: String, into path: String) throws {
@@ -101,7 +104,8 @@ struct StoreOriginTests {
             let file = scratch("snapshot")
             let cluster = MemberFixture.identity.cluster
             try PreparedCopy(
-                .snapshot(log: source.directory.log), of: source.directory.stateDatabase, identity: MemberFixture.identity,
+                .snapshot(log: source.directory.log), of: source.directory.stateDatabase,
+                identity: MemberFixture.identity,
                 at: file
             ).save()
             _ = try SnapshotFile.verify(file, cluster: cluster)

@@ -77,7 +77,9 @@ struct SampleDirectory {
         var batch: [LogEntry] = []
         for number in 1...UInt64(options.entries) {
             batch.append(
-                LogEntry(index: Index(number), term: Term(number <= 150 ? 2 : 3), payload: payload(number, options, &generator)))
+                LogEntry(
+                    index: Index(number), term: Term(number <= 150 ? 2 : 3),
+                    payload: payload(number, options, &generator)))
             guard batch.count == 10 || number == UInt64(options.entries) else { continue }
             try log.write(HardState(term: 3, vote: SampleDirectory.member, commit: log.tail.position.index), batch)
             try log.checkpointIfDue()
@@ -119,7 +121,8 @@ struct SampleDirectory {
         }
     }
 
-    private func payload(_ number: UInt64, _ options: SampleOptions, _ generator: inout SeededGenerator) -> EntryPayload {
+    private func payload(_ number: UInt64, _ options: SampleOptions, _ generator: inout SeededGenerator) -> EntryPayload
+    {
         let time = SampleDirectory.startTime + Int64(number) * 1_000_000_000
         switch number {
         case 1, 151: return .empty
@@ -128,13 +131,16 @@ struct SampleDirectory {
                 .add(Member(id: SampleDirectory.member, peerURLs: ["http://localhost:2380"])), time: time, request: 0)
         case 3:
             return MembershipCodec.encode(
-                .publish(SampleDirectory.member, name: "default", clientURLs: ["http://localhost:2379"]), time: time, request: 0)
+                .publish(SampleDirectory.member, name: "default", clientURLs: ["http://localhost:2379"]), time: time,
+                request: 0)
         case 5 where options.hasSecondVoter:
-            return MembershipCodec.encode(.add(Member(id: MemberID(2), peerURLs: ["http://b:2380"])), time: time, request: 0)
+            return MembershipCodec.encode(
+                .add(Member(id: MemberID(2), peerURLs: ["http://b:2380"])), time: time, request: 0)
         case 4: return MembershipCodec.encode(.clusterVersion("2.3.0"), time: time, request: 0)
         default:
             return CommandCodec.encode(
-                Self.command(time, &generator), time: time, client: Array("127.0.0.1:\(4000 + number)".utf8), request: number)
+                Self.command(time, &generator), time: time, client: Array("127.0.0.1:\(4000 + number)".utf8),
+                request: number)
         }
     }
 
@@ -146,7 +152,8 @@ struct SampleDirectory {
         }
         let number = UInt64.random(in: 0...999_999, using: &generator)
         // One value in four is too long to be stored inline in its node's row.
-        let value = Array("value \(number)".utf8) + Array(repeating: UInt8(ascii: "+"), count: number % 4 == 0 ? 300 : 0)
+        let value =
+            Array("value \(number)".utf8) + Array(repeating: UInt8(ascii: "+"), count: number % 4 == 0 ? 300 : 0)
         var command = Command(.set, TreePath(path))
         switch Int.random(in: 0..<20, using: &generator) {
         case 0..<10: command.value = value
@@ -199,7 +206,8 @@ struct SampleImage: Sendable {
 /// Returns the contents of every file under `path`, except the `-shm` files that SQLite creates to read a WAL.
 func contents(_ path: String) -> [String: Data] {
     var contents: [String: Data] = [:]
-    for name in FileManager.default.enumerator(atPath: path)?.compactMap({ $0 as? String }) ?? [] where !name.hasSuffix("-shm") {
+    for name in FileManager.default.enumerator(atPath: path)?.compactMap({ $0 as? String }) ?? []
+    where !name.hasSuffix("-shm") {
         contents[name] = FileManager.default.contents(atPath: path + "/" + name) ?? Data()
     }
     return contents

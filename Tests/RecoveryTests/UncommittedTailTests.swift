@@ -16,7 +16,8 @@ struct UncommittedTailTests {
 
     /// One of three members. Entry 4 is applied, entry 5 is committed, and entries 6 and 7 may or may not be committed.
     private func deposedLeader(compactedUpTo: Index = 0) throws -> MemberFixture {
-        let payloads = [1, 2, 3].map { Fixture.add($0) } + ["stored", "committed", "unknown", "unknown too"].map(Fixture.put)
+        let payloads =
+            [1, 2, 3].map { Fixture.add($0) } + ["stored", "committed", "unknown", "unknown too"].map(Fixture.put)
         return try Fixture(scratch("source"), payloads, commit: 5, applied: 4, compactedUpTo: compactedUpTo)
     }
 
@@ -89,7 +90,8 @@ struct UncommittedTailTests {
         #expect(throws: StorageError.self) { try Replay(to: 6).run(source.path, into: scratch("new")) }
         _ = try Replay(to: 4).run(source.path, into: scratch("new"))
         let status = try DirectoryStatus(scratch("new"))
-        #expect(status.identity.cluster != Fixture.identity.cluster && status.identity.member != Fixture.identity.member)
+        #expect(
+            status.identity.cluster != Fixture.identity.cluster && status.identity.member != Fixture.identity.member)
         #expect(status.members.map(\.id) == [status.identity.member])
         #expect(try value(in: scratch("new")) == "stored")
         #expect(try Check.run(scratch("new")).findings == [])

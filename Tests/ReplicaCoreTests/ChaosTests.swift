@@ -29,7 +29,8 @@ struct ChaosTests {
             let requests = (1...count).map { next + $0 }
             next += count
             requestsByMember[slot, default: []] += requests
-            cluster.handle(slot, .proposed(requests.map { Cluster.set($0, value: [UInt8](repeating: 1, count: Int($0 % 300))) }))
+            cluster.handle(
+                slot, .proposed(requests.map { Cluster.set($0, value: [UInt8](repeating: 1, count: Int($0 % 300))) }))
         }
         for _ in 0..<6000 {
             cluster.step()

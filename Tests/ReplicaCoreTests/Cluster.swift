@@ -45,7 +45,8 @@ struct Snapshot {
     var history: [UInt64]
 }
 
-/// A deterministic, single-threaded simulation of machines, disks and a network. It checks common invariants as it runs.
+/// A deterministic, single-threaded simulation of machines, disks and a network. It checks common invariants as it
+/// runs.
 struct Cluster {
     enum Packet {
         case message(PeerMessage)
@@ -104,9 +105,11 @@ struct Cluster {
 
     private static let placeholder = ReplicaMachine(
         core: RaftCore(
-            id: MemberID(99), hardState: HardState(), log: TermRuns(), configuration: Configuration(voters: []), changes: [],
+            id: MemberID(99), hardState: HardState(), log: TermRuns(), configuration: Configuration(voters: []),
+            changes: [],
             applied: 0, now: 0, seed: 0),
-        policy: LogCompactionPolicy(entriesPerCompaction: 1, compactedIndex: 0, durable: 0), members: [], applied: .origin,
+        policy: LogCompactionPolicy(entriesPerCompaction: 1, compactedIndex: 0, durable: 0), members: [],
+        applied: .origin,
         incarnation: 1)
 
     /// Starts a member from its persisted state.
@@ -116,7 +119,8 @@ struct Cluster {
         for entry in member.log { termRuns.append(count: 1, term: entry.term) }
         let changes = member.log.compactMap { entry in entry.payload.configurationChange.map { (entry.index, $0) } }
         let core = RaftCore(
-            id: member.id, hardState: member.hardState, log: termRuns, configuration: member.configuration, changes: changes,
+            id: member.id, hardState: member.hardState, log: termRuns, configuration: member.configuration,
+            changes: changes,
             applied: member.applied.index, now: now, seed: member.incarnation &* 1_000_003 &+ generator.next() % 1000)
         member.machine = ReplicaMachine(
             core: core,
@@ -203,7 +207,9 @@ struct Cluster {
         let write = members[slot].pendingWrites.removeFirst()
         if let state = write.hardState { members[slot].hardState = state }
         if let first = write.truncateFrom {
-            if first <= members[slot].applied.index { recordViolation("member \(members[slot].id) truncates applied entries") }
+            if first <= members[slot].applied.index {
+                recordViolation("member \(members[slot].id) truncates applied entries")
+            }
             members[slot].log.removeAll { $0.index >= first }
         }
         for entry in write.entries {
@@ -262,7 +268,8 @@ struct Cluster {
             }
         }
         guard members[slot].applied != start else { return }
-        handle(slot, .applied(members[slot].applied, requests: requests, members: changed ? members[slot].members : nil))
+        handle(
+            slot, .applied(members[slot].applied, requests: requests, members: changed ? members[slot].members : nil))
         handle(slot, .stateDurable(members[slot].applied.index))
     }
 
@@ -280,7 +287,9 @@ struct Cluster {
                     slot,
                     .snapshotReceived(
                         from: from, term: term, snapshot.position, MembershipRules.configuration(of: snapshot.members)))
-                if members[slot].pendingWrites.isEmpty, let snapshot = members[slot].installing { install(slot, snapshot) }
+                if members[slot].pendingWrites.isEmpty, let snapshot = members[slot].installing {
+                    install(slot, snapshot)
+                }
             }
             if let sender = slot(of: from) { handle(sender, .snapshotSent(to, snapshot.position, succeeded: !isLost)) }
         }
@@ -289,7 +298,9 @@ struct Cluster {
     /// Returns nil if the member's process is down.
     private func slot(of id: MemberID) -> Int? { members.firstIndex { $0.id == id && $0.isUp } }
 
-    private func isPartitioned(_ from: MemberID, _ to: MemberID) -> Bool { isolated.contains(from) != isolated.contains(to) }
+    private func isPartitioned(_ from: MemberID, _ to: MemberID) -> Bool {
+        isolated.contains(from) != isolated.contains(to)
+    }
 
     mutating func recordViolation(_ text: String) { if violations.count < 10 { violations.append(text) } }
 
@@ -312,7 +323,9 @@ struct Cluster {
             if isLossy, generator.next() % 12 == 0, case .message = network[number] {
                 network.remove(at: number)
             } else {
-                if isLossy, generator.next() % 12 == 0, case .message = network[number] { network.append(network[number]) }
+                if isLossy, generator.next() % 12 == 0, case .message = network[number] {
+                    network.append(network[number])
+                }
                 deliver(number)
             }
         } else if choice < network.count + busy.count {

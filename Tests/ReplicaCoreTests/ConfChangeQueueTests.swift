@@ -5,7 +5,9 @@ import Testing
 
 @Suite("The leader's queue of membership changes")
 struct ConfChangeQueueTests {
-    @Test("Changes that do not fit are logged as void at once, and do not delay the queued ones", arguments: [false, true])
+    @Test(
+        "Changes that do not fit are logged as void at once, and do not delay the queued ones",
+        arguments: [false, true])
     func changesBeyondLimitAreVoidedWithoutQueueing(isForwarded: Bool) {
         var settings = ReplicaSettings()
         settings.maxWaitingChanges = 2
@@ -16,7 +18,8 @@ struct ConfChangeQueueTests {
         let payloads = (UInt64(1)...10).map {
             MembershipCodec.encode(.publish(peer, name: "n\($0)", clientURLs: []), time: 1, request: $0)
         }
-        let forward = PeerMessage.forward(from: peer, to: core.id, term: core.term, number: 7 << 24 | 1, payloads: payloads)
+        let forward = PeerMessage.forward(
+            from: peer, to: core.id, term: core.term, number: 7 << 24 | 1, payloads: payloads)
         cluster.handle(leader, isForwarded ? .received(forward) : .proposed(payloads))
         let appendedCount = cluster.members[leader].machine.core.last.index.value - core.last.index.value
         #expect(appendedCount == 9, "eight void entries and the first queued change")

@@ -79,8 +79,11 @@ struct EntryCacheTests {
             let from = 1 + generator.next() % last
             let count = 1 + generator.next() % 10
             let expected =
-                Index(from) >= cache.first && from + count - 1 <= last ? (from..<(from + count)).map { model[$0] ?? 0 } : nil
-            #expect(Self.requests(cache.payloads(from: Index(from), count: Int(count))) == expected, "seed \(seed), step \(step)")
+                Index(from) >= cache.first && from + count - 1 <= last
+                ? (from..<(from + count)).map { model[$0] ?? 0 } : nil
+            #expect(
+                Self.requests(cache.payloads(from: Index(from), count: Int(count))) == expected,
+                "seed \(seed), step \(step)")
         }
     }
 
@@ -225,7 +228,8 @@ struct ReplicaClusterTests {
                 policy.nextCompaction(committed: 2000, at: step * 20_000, matched: [slow: Index(step * 50)]) == nil,
                 "step \(step)")
         }
-        #expect(policy.nextCompaction(committed: 2000, at: 430_000, matched: [slow: 1000]) == 1980, "30 s without progress")
+        #expect(
+            policy.nextCompaction(committed: 2000, at: 430_000, matched: [slow: 1000]) == 1980, "30 s without progress")
 
         policy.snapshotStarted(to: slow)
         policy.snapshotFinished(to: slow, succeeded: true, at: 500_000)
@@ -268,7 +272,8 @@ struct ReplicaClusterTests {
     @Test("Fewer entries are retained when they are large")
     func fewerLargeEntriesAreRetained() {
         var policy = LogCompactionPolicy(
-            entriesPerCompaction: 100_000, bytesPerCompaction: 256 << 20, retainedEntries: 5000, retainedBytes: 64 << 20,
+            entriesPerCompaction: 100_000, bytesPerCompaction: 256 << 20, retainedEntries: 5000,
+            retainedBytes: 64 << 20,
             compactedIndex: 0, durable: 0)
         var compacted: UInt64 = 0
         for index: UInt64 in 1...2000 {

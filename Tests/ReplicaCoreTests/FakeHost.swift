@@ -46,12 +46,15 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
 
     static func configuration() -> ReplicaConfiguration {
         ReplicaConfiguration(
-            name: "one", peerURLs: ["http://localhost:2380"], clientURLs: ["http://localhost:2379"], member: MemberID(1),
+            name: "one", peerURLs: ["http://localhost:2380"], clientURLs: ["http://localhost:2379"],
+            member: MemberID(1),
             cluster: ClusterID(9))
     }
 
     /// Creates member 1 of a cluster of `voters`, whose log has `entries` entries of term 1 and whose v2 index is 4.
-    func makeReplica(voters: UInt64, entries: UInt64 = 0, change: (inout ReplicaConfiguration) -> Void = { _ in }) -> Replica {
+    func makeReplica(voters: UInt64, entries: UInt64 = 0, change: (inout ReplicaConfiguration) -> Void = { _ in })
+        -> Replica
+    {
         var configuration = Self.configuration()
         change(&configuration)
         var terms = TermRuns()
@@ -60,7 +63,8 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
             hardState: HardState(term: 1, vote: .none, commit: 0), terms: terms, changes: [], unapplied: [], bytes: 0)
         let state = AppliedState(
             position: .origin, newestTime: 0, keysIndex: 4, earliestExpiration: nil,
-            members: (1...voters).map { Member(id: MemberID($0), peerURLs: ["http://m\($0):2380"]) }, clusterVersion: "",
+            members: (1...voters).map { Member(id: MemberID($0), peerURLs: ["http://m\($0):2380"]) },
+            clusterVersion: "",
             authStores: AuthStores(), revisions: (1, 0), leases: LeaseTable())
         let stored = StoredReplica(
             member: MemberID(1), cluster: ClusterID(9), log: log, state: state, durable: 0, isDiverged: false)
@@ -124,7 +128,9 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func makeBackup(number: Int, mayBeStale: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
         -> any Cancellable
     { Handle() }
-    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any Cancellable {
+    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void)
+        -> any Cancellable
+    {
         Handle()
     }
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {}

@@ -20,7 +20,9 @@ struct ForwardCounterTests {
         }
     }
 
-    @Test("A follower keeps forwarding within one term, and delayed copies of its forwards are ignored", arguments: UInt64(1)...3)
+    @Test(
+        "A follower keeps forwarding within one term, and delayed copies of its forwards are ignored",
+        arguments: UInt64(1)...3)
     func followerKeepsForwardingWithinOneTerm(limit: UInt64) {
         var cluster = Self.makeCluster(limit: limit)
         let leader = cluster.elect()
@@ -66,7 +68,8 @@ struct ForwardCounterTests {
     }
 
     @Test(
-        "With lost, duplicated and reordered messages, each proposal is applied exactly once", arguments: Soak.seeds(3, soak: 10))
+        "With lost, duplicated and reordered messages, each proposal is applied exactly once",
+        arguments: Soak.seeds(3, soak: 10))
     func proposalsApplyExactlyOnceOnLossyNetwork(seed: UInt64) {
         var cluster = Self.makeCluster(limit: 1 + seed % 3, seed: seed)
         _ = cluster.elect()

@@ -5,7 +5,9 @@ import Testing
 
 @Suite("Proposal forwarding")
 struct ForwardTests {
-    @Test("A follower's proposals reach the log through the leader, once and in order, and the leader's are appended directly")
+    @Test(
+        "A follower's proposals reach the log through the leader, once and in order, and the leader's are appended directly"
+    )
     func followerProposalsApplyOnceAndInOrder() {
         var cluster = Cluster(3)
         let leader = cluster.elect()
@@ -77,7 +79,8 @@ struct ForwardTests {
                 id: Follower.id, hardState: HardState(), log: TermRuns(),
                 configuration: Configuration(voters: [Follower.id, Follower.leader]),
                 changes: [], applied: 0, now: 0, seed: 1),
-            policy: LogCompactionPolicy(entriesPerCompaction: 1000, compactedIndex: 0, durable: 0), members: [], applied: .origin,
+            policy: LogCompactionPolicy(entriesPerCompaction: 1000, compactedIndex: 0, durable: 0), members: [],
+            applied: .origin,
             incarnation: 1)
 
         mutating func deliver(_ event: ReplicaEvent) {
@@ -91,7 +94,8 @@ struct ForwardTests {
         mutating func wait(_ milliseconds: Int) {
             for _ in 0..<milliseconds / 10 {
                 now += 10
-                let heartbeat = Message(from: Self.leader, to: Self.id, term: 1, body: .heartbeat(round: now, commit: 0))
+                let heartbeat = Message(
+                    from: Self.leader, to: Self.id, term: 1, body: .heartbeat(round: now, commit: 0))
                 deliver(.received(.raft(heartbeat, payloads: [])))
             }
         }
@@ -136,11 +140,15 @@ struct ForwardTests {
             {
                 for _ in 0..<50_000 {
                     cluster.step()
-                    if cluster.members[follower].pendingWrites.contains(where: { $0.entries.contains { $0.payload.request == 1 } }
+                    if cluster.members[follower].pendingWrites.contains(where: {
+                        $0.entries.contains { $0.payload.request == 1 }
+                    }
                     ) {
                         return 1
                     }
-                    if cluster.network.contains(where: { if case .message(.forward) = $0 { true } else { false } }) { return 2 }
+                    if cluster.network.contains(where: { if case .message(.forward) = $0 { true } else { false } }) {
+                        return 2
+                    }
                 }
                 return nil as Int?
             }())
@@ -395,7 +403,9 @@ struct ForwardTests {
             change { $0.path = [] },
             change { $0.value += Array("\nweight 3".utf8) },
         ]
-        for payload in undecodable { #expect(CommandCodec.decode(payload) == nil && MembershipCodec.decode(payload) == nil) }
+        for payload in undecodable {
+            #expect(CommandCodec.decode(payload) == nil && MembershipCodec.decode(payload) == nil)
+        }
         // These paths decode, but exceed the limits of a key.
         let long = [
             keys { $0.path = Array(String(repeating: "/a", count: 20_000).utf8) },
@@ -406,7 +416,8 @@ struct ForwardTests {
             leader,
             .received(
                 .forward(
-                    from: peer, to: core.id, term: core.term, number: number, payloads: undecodable + long + [Cluster.set(79)])))
+                    from: peer, to: core.id, term: core.term, number: number,
+                    payloads: undecodable + long + [Cluster.set(79)])))
         let isAcknowledged = cluster.network.contains { packet in
             if case .message(.forwarded(_, peer, _, number)) = packet { true } else { false }
         }

@@ -28,11 +28,13 @@ struct InflightsTests {
 
         init() {
             let core = RaftCore(
-                id: id, hardState: HardState(), log: TermRuns(), configuration: Configuration(voters: [id, peer]), changes: [],
+                id: id, hardState: HardState(), log: TermRuns(), configuration: Configuration(voters: [id, peer]),
+                changes: [],
                 applied: 0,
                 now: 1000, seed: 1)
             machine = ReplicaMachine(
-                core: core, policy: LogCompactionPolicy(entriesPerCompaction: 1000, compactedIndex: 0, durable: 0), members: [],
+                core: core, policy: LogCompactionPolicy(entriesPerCompaction: 1000, compactedIndex: 0, durable: 0),
+                members: [],
                 applied: .origin, incarnation: 1,
                 settings: settings)
             now = core.wakeUp ?? 0
@@ -50,7 +52,8 @@ struct InflightsTests {
             fetches += effects.fetch
             for case .raft(let message, let payloads) in effects.send {
                 guard case .append(let previous, let entries, _) = message.body, !entries.isEmpty else { continue }
-                sent.append((previous.index.value + UInt64(entries.count), entries.count, payloads.reduce(0) { $0 + $1.size }))
+                sent.append(
+                    (previous.index.value + UInt64(entries.count), entries.count, payloads.reduce(0) { $0 + $1.size }))
             }
             for request in effects.persist { handle(.persisted(request.ticket)) }
         }
@@ -65,7 +68,10 @@ struct InflightsTests {
         mutating func propose(_ count: Int, bytes: Int) {
             for _ in 0..<count {
                 requests += 1
-                handle(.proposed([EntryPayload(kind: .keys, value: [UInt8](repeating: 1, count: bytes - 64), request: requests)]))
+                handle(
+                    .proposed([
+                        EntryPayload(kind: .keys, value: [UInt8](repeating: 1, count: bytes - 64), request: requests)
+                    ]))
             }
             now += 5
             handle(.tick)
@@ -137,7 +143,9 @@ struct InflightsTests {
         #expect(leader.sent.map(\.end) == [2, 2])
     }
 
-    @Test("Uncached entries are fetched one request at a time and count as in flight, and a failed fetch restarts probing")
+    @Test(
+        "Uncached entries are fetched one request at a time and count as in flight, and a failed fetch restarts probing"
+    )
     func uncachedEntriesAreFetchedOneRequestAtATime() throws {
         var leader = Leader()
         leader.propose(20, bytes: 1000)
@@ -155,7 +163,9 @@ struct InflightsTests {
         #expect(leader.fetches.count == 2)
         leader.handle(.fetched(try #require(leader.fetches.last), [payload, payload]))
         leader.passTime()
-        #expect(leader.sent.map(\.end) == [3, 5] && leader.fetches.count == 3, "fetching continues without waiting for the peer")
+        #expect(
+            leader.sent.map(\.end) == [3, 5] && leader.fetches.count == 3,
+            "fetching continues without waiting for the peer")
         leader.handle(.fetched(try #require(leader.fetches.last), nil))
         #expect(leader.fetches.count == 3, "a failed fetch is not retried in a loop")
         leader.passTime()

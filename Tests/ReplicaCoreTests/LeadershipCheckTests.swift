@@ -10,7 +10,8 @@ struct LeadershipCheckTests {
         let leader = cluster.elect()
         let follower = (leader + 1) % 3
         cluster.handle(follower, .leadershipCheckRequested(1, committed: 0))
-        cluster.handle(leader, .leadershipCheckRequested(2, committed: cluster.members[leader].machine.core.last.index.next))
+        cluster.handle(
+            leader, .leadershipCheckRequested(2, committed: cluster.members[leader].machine.core.last.index.next))
         cluster.handle(leader, .leadershipCheckRequested(3, committed: 0))
         #expect(cluster.members[leader].released.isEmpty, "no quorum has acknowledged the round")
         #expect(cluster.run { !$0.members[leader].released.isEmpty })

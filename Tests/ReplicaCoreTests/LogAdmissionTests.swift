@@ -38,7 +38,8 @@ struct LogAdmissionTests {
         #expect(try rejection(of: .operation(nested), 3, on: follower, in: &cluster) == expected)
         #expect(try rejection(of: .grant(lease: 1, seconds: 5), 4, on: follower, in: &cluster) == expected)
         let freeing: [MVCCCommand] = [
-            .operation(.delete(DeleteRequest(KeyRange([1])))), .compact(revision: 1), .revoke(leases: [1], isExpiry: false),
+            .operation(.delete(DeleteRequest(KeyRange([1])))), .compact(revision: 1),
+            .revoke(leases: [1], isExpiry: false),
         ]
         let expectedWhenFreeing: MVCCError? = alarm == .corrupt ? .corrupt : nil
         for (request, command) in zip(UInt64(5)..., freeing) {
@@ -58,13 +59,16 @@ struct LogAdmissionTests {
         cluster.handle(leader, .proposed([Cluster.set(1, value: value)]))
         cluster.handle(leader, .proposed((2...4).map { Cluster.set($0, value: value) } + [delete]))
         cluster.run { $0.isApplied(1...5) }
-        let rejected = cluster.committed.values.filter { $0.payload.kind == EntryKind.empty.rawValue && $0.payload.request > 0 }
+        let rejected = cluster.committed.values.filter {
+            $0.payload.kind == EntryKind.empty.rawValue && $0.payload.request > 0
+        }
         #expect(rejected.map(\.payload.request).sorted() == [3, 4])
 
         // The applied entries no longer count.
         cluster.handle(leader, .proposed([Cluster.set(6, value: value)]))
         cluster.run { $0.isApplied([6]) }
-        #expect(cluster.committed.values.contains { $0.payload.request == 6 && $0.payload.kind == EntryKind.keys.rawValue })
+        #expect(
+            cluster.committed.values.contains { $0.payload.request == 6 && $0.payload.kind == EntryKind.keys.rawValue })
     }
 
     @Test func noSpaceAlarmRejectsV2WritesButNotDeletes() {
@@ -74,7 +78,8 @@ struct LogAdmissionTests {
     }
 
     static let fatal: [EntryPayload] = [
-        EntryPayload(rawKind: 99, version: 1, operation: 1, path: [], value: [], options: [], time: 1, client: [], request: 5),
+        EntryPayload(
+            rawKind: 99, version: 1, operation: 1, path: [], value: [], options: [], time: 1, client: [], request: 5),
         EntryPayload(kind: .keys, version: 9, operation: 1, path: Array("/a".utf8)),
         EntryPayload(kind: .keys, operation: 1, path: Array("no slash".utf8)),
         EntryPayload(kind: .keys, operation: 1, path: Array("/".utf8)),
@@ -97,7 +102,8 @@ struct LogAdmissionTests {
         let body = Message.Body.append(previous: core.last, entries: [header], commit: header.position.index)
         let payloads = [Self.fatal[number]]
         let append = PeerMessage.raft(Message(from: core.id, to: peer, term: core.term, body: body), payloads: payloads)
-        let forward = PeerMessage.forward(from: peer, to: core.id, term: core.term, number: 7 << 24 | 1, payloads: payloads)
+        let forward = PeerMessage.forward(
+            from: peer, to: core.id, term: core.term, number: 7 << 24 | 1, payloads: payloads)
         cluster.handle(follower, .received(append))
         cluster.handle(leader, .received(forward))
         for member in cluster.members { #expect(member.machine.core.last == core.last) }

@@ -21,7 +21,8 @@ struct ReplicaHarness {
         log.append(count: last.index.value, term: last.term)
         machine = ReplicaMachine(
             core: RaftCore(
-                id: ReplicaHarness.id, hardState: hardState, log: log, configuration: Configuration(voters: [ReplicaHarness.id]),
+                id: ReplicaHarness.id, hardState: hardState, log: log,
+                configuration: Configuration(voters: [ReplicaHarness.id]),
                 changes: [],
                 applied: applied.index, now: 0, seed: 1),
             policy: policy, members: [Member(id: ReplicaHarness.id, peerURLs: ["http://h:2380"])], applied: applied,
@@ -40,7 +41,9 @@ struct ReplicaHarness {
     ) -> ReplicaHarness {
         var harness = ReplicaHarness(policy: policy)
         for request in harness.handle(.started).persist {
-            for next in harness.handle(.persisted(request.ticket)).persist { _ = harness.handle(.persisted(next.ticket)) }
+            for next in harness.handle(.persisted(request.ticket)).persist {
+                _ = harness.handle(.persisted(next.ticket))
+            }
         }
         return harness
     }
@@ -61,10 +64,12 @@ struct ReplicaHarness {
 @Suite("Log compaction policy")
 struct LogCompactionPolicyTests {
     private static func policy(
-        entries: UInt64 = 100, bytes: Int = 1 << 30, retained: UInt64 = 20, compactedIndex: Index = 0, durable: Index = 0
+        entries: UInt64 = 100, bytes: Int = 1 << 30, retained: UInt64 = 20, compactedIndex: Index = 0,
+        durable: Index = 0
     ) -> LogCompactionPolicy {
         LogCompactionPolicy(
-            entriesPerCompaction: entries, bytesPerCompaction: bytes, retainedEntries: retained, compactedIndex: compactedIndex,
+            entriesPerCompaction: entries, bytesPerCompaction: bytes, retainedEntries: retained,
+            compactedIndex: compactedIndex,
             durable: durable)
     }
 

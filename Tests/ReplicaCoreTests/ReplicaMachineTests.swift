@@ -38,7 +38,8 @@ struct ReplicaMachineTests {
         #expect(request.entries.map(\.index) == [2, 3, 4])
         #expect(request.entries.map(\.payload.request) == [7, 8, 9])
         #expect(request.entries.allSatisfy { $0.term == 1 })
-        #expect(harness.machine.entries(after: 1, upTo: 4) == request.entries, "the apply thread gets them from the cache")
+        #expect(
+            harness.machine.entries(after: 1, upTo: 4) == request.entries, "the apply thread gets them from the cache")
         let more = harness.handle(.proposed([ReplicaHarness.payload(10)]))
         #expect(more.persist.first?.entries.map(\.index) == [5])
     }
@@ -58,7 +59,9 @@ struct ReplicaMachineTests {
         var harness = ReplicaHarness.leader()
         for event: ReplicaEvent in [.proposed([]), .stateDurable(0), .logGrew(bytes: 10), .started] {
             let effects = harness.handle(event)
-            #expect(effects.persist.isEmpty && effects.rejected.isEmpty && effects.logEvents.isEmpty && effects.compactLog == nil)
+            #expect(
+                effects.persist.isEmpty && effects.rejected.isEmpty && effects.logEvents.isEmpty
+                    && effects.compactLog == nil)
             #expect(!effects.makeStateDurable)
         }
     }

@@ -17,17 +17,20 @@ struct StateComparisonTests {
     private func member(_ id: UInt64, receiving reports: [(UInt64, [StateDigest])]) -> StateComparison {
         var comparison = StateComparison(id: MemberID(id), isDiverged: false)
         for (peer, digests) in reports {
-            _ = comparison.receive(StateReport(status: .serving, digests: digests), from: MemberID(peer), in: three, at: 0)
+            _ = comparison.receive(
+                StateReport(status: .serving, digests: digests), from: MemberID(peer), in: three, at: 0)
         }
         return comparison
     }
 
     @Test func receiptIsWithheldUntilAMajorityHasConfirmedItsLastEntry() {
         var comparison = StateComparison(id: MemberID(1), isDiverged: false)
-        _ = comparison.receive(StateReport(status: .serving, digests: [Self.digest(8)]), from: MemberID(2), in: three, at: 0)
+        _ = comparison.receive(
+            StateReport(status: .serving, digests: [Self.digest(8)]), from: MemberID(2), in: three, at: 0)
         _ = comparison.compare([Self.digest(8), Self.digest(9)], in: three, at: 0)
         let receipts = [8, 9].map { ArchiveReport.Receipt(timeline: 1, start: 4, end: $0) }
-        let report = comparison.report([], archives: [ArchiveReport(destination: 1, isAvailable: true, receipts: receipts)])
+        let report = comparison.report(
+            [], archives: [ArchiveReport(destination: 1, isAvailable: true, receipts: receipts)])
         #expect(report.archives.map(\.receipts) == [[receipts[0]]])
     }
 
@@ -35,7 +38,9 @@ struct StateComparisonTests {
     func outvotedMemberNamesTheIndexRange(id: UInt64) {
         let common = [Self.digest(16), Self.digest(24), Self.digest(28)]
         var comparison = member(id, receiving: [(2, common + [Self.digest(29)]), (3, common + [Self.digest(31)])])
-        let own = [Self.digest(16), Self.digest(24, revision: 8), Self.digest(28, revision: 8), Self.digest(30, revision: 8)]
+        let own = [
+            Self.digest(16), Self.digest(24, revision: 8), Self.digest(28, revision: 8), Self.digest(30, revision: 8),
+        ]
         guard case .outvoted(let difference) = comparison.compare(own, in: three, at: 0) else {
             Issue.record("the member is not outvoted")
             return
@@ -81,9 +86,11 @@ struct StateComparisonTests {
             // The differing peer always reports one round before the agreeing one.
             let now = round * 250
             let index = round * 4
-            let reports = [(2, Self.digest(index, revision: 8)), (3, Self.digest(index - 4))] as [(UInt64, StateDigest)]
+            let reports =
+                [(2, Self.digest(index, revision: 8)), (3, Self.digest(index - 4))] as [(UInt64, StateDigest)]
             for (peer, digest) in reports {
-                _ = comparison.receive(StateReport(status: .serving, digests: [digest]), from: MemberID(peer), in: three, at: now)
+                _ = comparison.receive(
+                    StateReport(status: .serving, digests: [digest]), from: MemberID(peer), in: three, at: now)
             }
             #expect(comparison.compare([Self.digest(index)], in: three, at: now) == nil)
         }
@@ -93,7 +100,9 @@ struct StateComparisonTests {
     @Test func silenceLagLearnersAndNonMembersCauseNoAlarm() {
         let wrong = [Self.digest(8, revision: 8)]
         var comparison = member(1, receiving: [(2, [Self.digest(3, term: 1, revision: 1)]), (4, wrong), (9, wrong)])
-        for now in [UInt64(0), 4000, 60_000] { #expect(comparison.compare([Self.digest(8)], in: three, at: now) == nil) }
+        for now in [UInt64(0), 4000, 60_000] {
+            #expect(comparison.compare([Self.digest(8)], in: three, at: now) == nil)
+        }
     }
 
     @Test func differenceWithoutMajorityIsDisputedUntilThirdVoterAgrees() {
@@ -101,7 +110,8 @@ struct StateComparisonTests {
         #expect(comparison.compare([Self.digest(8)], in: three, at: 0) == nil)
         #expect(comparison.compare([Self.digest(8)], in: three, at: 3000) != nil)
         #expect(comparison.status == .disputed)
-        _ = comparison.receive(StateReport(status: .serving, digests: [Self.digest(8)]), from: MemberID(3), in: three, at: 3100)
+        _ = comparison.receive(
+            StateReport(status: .serving, digests: [Self.digest(8)]), from: MemberID(3), in: three, at: 3100)
         #expect(comparison.compare([Self.digest(8)], in: three, at: 3250) == .resolved)
     }
 
@@ -129,7 +139,8 @@ struct StateComparisonTests {
         digest.members = 5
         digest.keys.high = 6
         digest.keys.low = 8
-        let archive = ArchiveReport(destination: .max, isAvailable: true, receipts: [.init(timeline: 3, start: 4, end: 8)])
+        let archive = ArchiveReport(
+            destination: .max, isAvailable: true, receipts: [.init(timeline: 3, start: 4, end: 8)])
         let report = StateReport(
             status: .disputed, digests: [Self.digest(8), digest], isChecked: true, incarnation: 77, archives: [archive])
         let message = PeerMessage.stateReport(from: MemberID(1), to: MemberID(2), report)

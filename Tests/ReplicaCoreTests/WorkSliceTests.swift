@@ -27,7 +27,9 @@ struct WorkSliceTests {
     @Test func anyNumberOfReadsWaitAndAreReleasedInSlices() {
         let replica = host.makeReplica(voters: 3)
         func receive(_ body: Message.Body) {
-            replica.peers.receive([.raft(Message(from: MemberID(2), to: MemberID(1), term: 1, body: body), payloads: [])])
+            replica.peers.receive([
+                .raft(Message(from: MemberID(2), to: MemberID(1), term: 1, body: body), payloads: [])
+            ])
         }
         var served = 0
         for _ in 0..<70_000 { replica.reads.waitForReadIndex { if $0 == nil { served += 1 } } }
@@ -46,7 +48,7 @@ struct WorkSliceTests {
         let replica = host.makeReplica(voters: 3) {
             $0.maxPendingProposals = 4
             $0.maxPendingProposalBytes = 4096
-         }
+        }
         var failed = 0
         for _ in 0..<3000 { _ = replica.writes.propose(.compact(revision: 1), client: []) { _ in failed += 1 } }
         #expect(failed == 0)

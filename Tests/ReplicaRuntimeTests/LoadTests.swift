@@ -16,8 +16,8 @@ struct LoadTests {
 
     init() throws { directory = try TemporaryDirectory() }
 
-    /// Proposes random commands, a few at a time, and compares the read cache with an in-memory model whenever both are at the
-    /// same index. Confined to the event loop.
+    /// Proposes random commands, a few at a time, and compares the read cache with an in-memory model whenever both are
+    /// at the same index. Confined to the event loop.
     private final class CacheChecker: @unchecked Sendable {
         let host: TestReplica
         private var generator: SeededGenerator
@@ -68,7 +68,8 @@ struct LoadTests {
                 host.service.read(target, recursive: recursive, quorum: Int.random(in: 0..<2, using: &generator) == 0) {
                     [self] result in
                     if result.index == model.index { check(result.outcome, target, recursive) }
-                    guard case .found(.directory(_, _)) = result.outcome, case .found(let getResult) = result.outcome else {
+                    guard case .found(.directory(_, _)) = result.outcome, case .found(let getResult) = result.outcome
+                    else {
                         return
                     }
                     host.service.cacheListing(ByteBuffer(string: "\(getResult)"), path: target, recursive: recursive)
@@ -95,7 +96,8 @@ struct LoadTests {
                 case (.listing(let body), .success(let getResult)) where String(buffer: body.buffer) == "\(getResult)":
                     listings += 1
                 default:
-                    differences.append("index \(model.index), \(target.text), recursive \(recursive): \(cached), not \(expected)")
+                    differences.append(
+                        "index \(model.index), \(target.text), recursive \(recursive): \(cached), not \(expected)")
                 }
             }
         }

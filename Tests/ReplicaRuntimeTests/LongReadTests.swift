@@ -16,7 +16,9 @@ struct LongReadTests {
 
     init() throws { directory = try TemporaryDirectory() }
 
-    private func fill(_ host: TestReplica, _ count: Int, _ prefix: String = "/big/k", expiration: Int64? = nil) async throws {
+    private func fill(_ host: TestReplica, _ count: Int, _ prefix: String = "/big/k", expiration: Int64? = nil)
+        async throws
+    {
         let remaining = Shared(count)
         try await host.onLoop {
             for number in 0..<count {
@@ -37,7 +39,8 @@ struct LongReadTests {
         return String(decoding: bytes.prefix(max(0, count)), as: UTF8.self)
     }
 
-    @Test("A large listing is returned in a file and includes all acknowledged writes; a small one is returned in memory")
+    @Test(
+        "A large listing is returned in a file and includes all acknowledged writes; a small one is returned in memory")
     func largeListingIsReturnedInFileAndIsCurrent() async throws {
         let host = try await TestReplica(path)
         try await fill(host, 6000)
@@ -54,7 +57,9 @@ struct LongReadTests {
             #expect(lines.count == 6003 && lines.last == "end" && lines.contains("1 /big/newest \(recursive)"))
             #expect(lines[1] == "1 /big/k0 v0" && lines[2] == "1 /big/k1 v1" && lines[3] == "1 /big/k10 v10")
         }
-        guard case .found(.directory(_, let small)) = await host.read("/small").outcome else { throw TestReplica.Unexpected() }
+        guard case .found(.directory(_, let small)) = await host.read("/small").outcome else {
+            throw TestReplica.Unexpected()
+        }
         #expect(small.count == 1)
         // A missing key is reported as such, even next to a large directory.
         guard case .rejected(.keyNotFound("/bog")) = await host.read("/bog", recursive: true).outcome else {
@@ -79,7 +84,8 @@ struct LongReadTests {
         let responses = Shared<[String]>([])
         try await host.onLoop {
             for number in 0..<200 {
-                let token = host.service.read("/big", recursive: true, quorum: false, encoder: TestEncoding()) { result in
+                let token = host.service.read("/big", recursive: true, quorum: false, encoder: TestEncoding()) {
+                    result in
                     let text =
                         switch result.outcome {
                         case .listed(let file): "listed \(self.text(file).split(separator: "\n").count)"
@@ -150,7 +156,8 @@ struct LongReadTests {
             try await eventually { !sink.events.isEmpty }
             let received = sink.events.map(\.index)
             #expect(
-                received == Array(indexes.suffix(received.count)) || received.count == 1 && indexes.contains(received[0]),
+                received == Array(indexes.suffix(received.count))
+                    || received.count == 1 && indexes.contains(received[0]),
                 "\(received)")
         }
 
@@ -179,7 +186,9 @@ struct LongReadTests {
         #expect(Set(expired.map(\.time)).count >= 8, "\(Set(expired.map(\.time)).count) slices")
         #expect(expired.allSatisfy { $0.time >= $0.previous?.expiration ?? .max })
         #expect(between.contains { $0 > expired[0].index && $0 < expired[3999].index })
-        guard case .found(.directory(_, let rest)) = await host.read("/big").outcome else { throw TestReplica.Unexpected() }
+        guard case .found(.directory(_, let rest)) = await host.read("/big").outcome else {
+            throw TestReplica.Unexpected()
+        }
         #expect(rest.isEmpty)
         try await host.stop()
     }
@@ -208,7 +217,8 @@ struct LongReadTests {
         try await host.stop()
     }
 
-    @Test("A transaction of long ranges reads one revision while writes continue, and a withdrawn one does not complete")
+    @Test(
+        "A transaction of long ranges reads one revision while writes continue, and a withdrawn one does not complete")
     func longTransactionReadsOneRevisionWhileWritesContinue() async throws {
         let host = try await TestReplica(path)
         func key(_ number: Int) -> [UInt8] { Array("k\(100_000 + number)".utf8) }
@@ -244,7 +254,8 @@ struct LongReadTests {
         }
         var changes = 0
         while responses.value.count < 3 {
-            _ = await host.change(.operation(.put(PutRequest(key: key(changes % 100), value: Array("zz\(changes)".utf8)))))
+            _ = await host.change(
+                .operation(.put(PutRequest(key: key(changes % 100), value: Array("zz\(changes)".utf8)))))
             changes += 1
         }
         #expect(changes > 3)

@@ -21,7 +21,8 @@ struct ProxiedMembershipTests {
         loop.execute {
             let proxy = ReplicaProxy(link)
             host.loop.execute {
-                host.service.changeV3Auth(.addRole(Array("r".utf8)), client: []) { _ in hasChanged.change { $0 = true } }
+                host.service.changeV3Auth(.addRole(Array("r".utf8)), client: []) { _ in hasChanged.change { $0 = true }
+                }
             }
             // The loop keeps its view, as it does while it handles one request.
             while !hasChanged.value { usleep(1000) }

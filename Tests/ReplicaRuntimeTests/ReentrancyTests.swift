@@ -12,7 +12,9 @@ struct ReentrancyTests {
 
     init() throws { directory = try TemporaryDirectory() }
 
-    @Test("Sinks and completion handlers may watch, cancel, propose, withdraw and read during a callback", arguments: 1...4)
+    @Test(
+        "Sinks and completion handlers may watch, cancel, propose, withdraw and read during a callback",
+        arguments: 1...4)
     func callbacksMayReenterService(seed: UInt64) async throws {
         let host = try await TestReplica(directory.file("data"))
         let clients = ReentrantClients(host.service, seed: seed)
@@ -23,7 +25,9 @@ struct ReentrancyTests {
                 try await host.write(.set, TreePath("/w/\(round % 5)"))
             } else {
                 await withTaskGroup(of: Void.self) { group in
-                    for number in 0..<20 { group.addTask { _ = await host.propose(Command(.set, TreePath("/w/\(number % 5)"))) } }
+                    for number in 0..<20 {
+                        group.addTask { _ = await host.propose(Command(.set, TreePath("/w/\(number % 5)"))) }
+                    }
                 }
             }
         }
@@ -34,7 +38,9 @@ struct ReentrancyTests {
         #expect(
             callbackCount > 500 && callCounts.allSatisfy { $0 > 10 },
             "seed \(seed): \(callbackCount) callbacks, \(callCounts) calls")
-        let (received, last) = try await host.onLoop { (clients.persistentSinks.map(\.indices), host.service.status.keysIndex) }
+        let (received, last) = try await host.onLoop {
+            (clients.persistentSinks.map(\.indices), host.service.status.keysIndex)
+        }
         #expect(received.count == 5)
         for indices in received {
             let first = try #require(indices.first)
@@ -63,7 +69,9 @@ struct ReentrancyTests {
         let kept = try await host.onLoop { [host] in
             // Within this event-loop tick, all proposals but the first wait in the batch.
             let tokens = (0..<8).map { number in
-                host.service.propose(Command(.set, TreePath("/k\(number)")), client: []) { _ in completed.change { $0 += 1 } }
+                host.service.propose(Command(.set, TreePath("/k\(number)")), client: []) { _ in
+                    completed.change { $0 += 1 }
+                }
             }
             for token in tokens.dropFirst(4) { host.service.withdraw(token) }
             host.service.withdraw(tokens[7])

@@ -24,7 +24,9 @@ extension ReplicaService {
     func read(
         _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)? = nil,
         completion: @escaping (ReadResult) -> Void
-    ) -> RequestToken { onLoop.reads.read(path, recursive: recursive, quorum: quorum, encoder: encoder, completion: completion) }
+    ) -> RequestToken {
+        onLoop.reads.read(path, recursive: recursive, quorum: quorum, encoder: encoder, completion: completion)
+    }
     func cached(_ path: TreePath, recursive: Bool) -> CachedRead? { replica.reads.cached(path, recursive: recursive) }
     func cacheListing(_ body: ByteBuffer, path: TreePath, recursive: Bool) {
         replica.reads.cacheListing(body, path: path, recursive: recursive)

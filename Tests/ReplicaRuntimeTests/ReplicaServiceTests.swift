@@ -136,7 +136,8 @@ struct ReplicaServiceTests {
             for number in 0..<count {
                 host.service.propose(Command(.set, TreePath("/k\(number)")), client: []) { result in
                     // Check inside the completion handler, before anything else can happen.
-                    let found = try? Connection(log, as: .reader).integer("SELECT count(*) FROM log WHERE path = '/k\(number)'")
+                    let found = try? Connection(log, as: .reader).integer(
+                        "SELECT count(*) FROM log WHERE path = '/k\(number)'")
                     if found != 1 { missing.change { $0.append("\(number): \(result)") } }
                     let stillPending = remaining.change {
                         $0 -= 1
@@ -162,8 +163,8 @@ struct ReplicaServiceTests {
             }
         }
         try await eventually { acknowledged.value.count > 60 * round }
-        // Copy only the log, which must contain every write acknowledged so far. The state database could be newer than the
-        // copied log.
+        // Copy only the log, which must contain every write acknowledged so far. The state database could be newer than
+        // the copied log.
         let known = acknowledged.value
         let crashed = DataDirectory(path: directory.file("crashed"))
         try FileOperations.makeDirectories(crashed.member)
@@ -174,7 +175,9 @@ struct ReplicaServiceTests {
         writer.cancel()
         _ = await writer.result
         let restarted = try await TestReplica(crashed.path)
-        for number in known { #expect(try await restarted.value(TreePath("/k\(number)")) == "\(number)", "round \(round)") }
+        for number in known {
+            #expect(try await restarted.value(TreePath("/k\(number)")) == "\(number)", "round \(round)")
+        }
         try await restarted.stop()
         try await host.stop()
     }

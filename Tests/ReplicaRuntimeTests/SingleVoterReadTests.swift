@@ -15,8 +15,8 @@ struct SingleVoterReadTests {
 
     init() throws { directory = try TemporaryDirectory() }
 
-    /// After a crash, or after the other of two members has removed itself, the log can hold entries that are committed and
-    /// perhaps acknowledged, but not known to be.
+    /// After a crash, or after the other of two members has removed itself, the log can hold entries that are committed
+    /// and perhaps acknowledged, but not known to be.
     @Test(
         "A quorum read waits until the opening entry, and thus every acknowledged write, is applied",
         arguments: 1...Soak.count(2, soak: 5))

@@ -66,20 +66,25 @@ final class TestReplica: Sendable {
 
     func propose(_ command: Command) async -> ProposalResult {
         await withCheckedContinuation { continuation in
-            loop.execute { self.service.propose(command, client: Array("1.2.3.4:5".utf8)) { continuation.resume(returning: $0) } }
+            loop.execute {
+                self.service.propose(command, client: Array("1.2.3.4:5".utf8)) { continuation.resume(returning: $0) }
+            }
         }
     }
 
     func change(_ command: MVCCCommand) async -> MVCCResult<MVCCOutcome> {
         await withCheckedContinuation { continuation in
-            loop.execute { self.service.propose(command, client: Array("1.2.3.4:5".utf8)) { continuation.resume(returning: $0) } }
+            loop.execute {
+                self.service.propose(command, client: Array("1.2.3.4:5".utf8)) { continuation.resume(returning: $0) }
+            }
         }
     }
 
     /// Performs a write that must succeed.
     @discardableResult
     func write(
-        _ operation: Command.Operation, _ path: TreePath, _ value: String = "", at location: SourceLocation = #_sourceLocation,
+        _ operation: Command.Operation, _ path: TreePath, _ value: String = "",
+        at location: SourceLocation = #_sourceLocation,
         change: (inout Command) -> Void = { _ in }
     ) async throws -> Event {
         var command = Command(operation, path)
@@ -114,8 +119,8 @@ final class TestReplica: Sendable {
         }
     }
 
-    /// Returns all nodes below `path` and the index at which they were read. The listing must be small enough to be built in
-    /// memory.
+    /// Returns all nodes below `path` and the index at which they were read. The listing must be small enough to be
+    /// built in memory.
     func everything(below path: TreePath = .root) async throws -> (nodes: [ListedNode], index: UInt64) {
         let result = await read(path, recursive: true)
         guard case .found(.directory(_, let nodes)) = result.outcome else { throw Unexpected() }
@@ -124,7 +129,9 @@ final class TestReplica: Sendable {
 
     func status() async throws -> ReplicaStatus { try await onLoop { self.service.status } }
 
-    func watch(_ path: TreePath, recursive: Bool = false, isStream: Bool = false, since: UInt64 = 0) async throws -> Sink {
+    func watch(_ path: TreePath, recursive: Bool = false, isStream: Bool = false, since: UInt64 = 0) async throws
+        -> Sink
+    {
         let sink = Sink()
         let token = try await onLoop {
             self.service.watch(path, recursive: recursive, isStream: isStream, since: since, sink: sink)

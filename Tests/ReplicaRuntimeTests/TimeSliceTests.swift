@@ -21,7 +21,9 @@ struct TimeSliceTests {
         let done = Shared<[Int]>([])
         let afterFirstTurn = loop.makePromise(of: Int.self)
         let run = { @Sendable (number: Int) in
-            if number == 0 { (work == .commands ? host.loop : loop).execute { afterFirstTurn.succeed(done.value.count) } }
+            if number == 0 {
+                (work == .commands ? host.loop : loop).execute { afterFirstTurn.succeed(done.value.count) }
+            }
             usleep(1000)
             done.change { $0.append(number) }
         }

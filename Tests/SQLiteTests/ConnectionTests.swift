@@ -50,7 +50,8 @@ struct ConnectionTests {
     @Test(
         "A full disk or quota is transient; a failed fsync never is",
         arguments: [
-            (Int32(13), Int32(0), true), (778, 28, true), (778, 122, true), (4874, 28, true), (4874, 0, true), (778, 5, false),
+            (Int32(13), Int32(0), true), (778, 28, true), (778, 122, true), (4874, 28, true), (4874, 0, true),
+            (778, 5, false),
             (778, 30, false), (1034, 28, false),
             (1034, 122, false), (1290, 28, false), (1034, 5, false),
         ])
@@ -63,12 +64,15 @@ struct ConnectionTests {
     @Test("Arbitrary bytes round-trip as TEXT and BLOB: NUL, invalid UTF-8, empty", arguments: 1...10)
     func arbitraryBytesRoundTripAsTextAndBlob(seed: UInt64) throws {
         var generator = SeededGenerator(seed: seed)
-        var samples: [[UInt8]] = [[], [0], [0x61, 0, 0x62], [0xff, 0xfe], [0xc3], Array("é".utf8), [0xed, 0xa0, 0x80]]
+        var samples: [[UInt8]] = [
+            [], [0], [0x61, 0, 0x62], [0xff, 0xfe], [0xc3], Array("é".utf8), [0xed, 0xa0, 0x80],
+        ]
         samples += (0..<20).map { _ in
             (0..<Int.random(in: 0...300, using: &generator)).map { _ in UInt8.random(in: 0...255, using: &generator) }
         }
         let insert = try database.prepare("INSERT INTO t VALUES (?, ?, ?)")
-        let select = try database.prepare("SELECT text, blob, typeof(text), typeof(blob), length(blob) FROM t WHERE id = ?")
+        let select = try database.prepare(
+            "SELECT text, blob, typeof(text), typeof(blob), length(blob) FROM t WHERE id = ?")
         let find = try database.prepare("SELECT id FROM t WHERE text = ? AND id = ?")
         for (number, bytes) in samples.enumerated() {
             try insert.bind(1, Int64(number))
@@ -101,7 +105,8 @@ struct ConnectionTests {
         try insert.run()
         let rows = try database.prepare("SELECT a, b FROM n ORDER BY a")
         try #require(try rows.step())
-        #expect(rows.integer(0) == .min && rows.isNull(1) && rows.optionalInteger(1) == nil && rows.optionalBytes(1) == nil)
+        #expect(
+            rows.integer(0) == .min && rows.isNull(1) && rows.optionalInteger(1) == nil && rows.optionalBytes(1) == nil)
         try #require(try rows.step())
         #expect(rows.integer(0) == .max && rows.optionalInteger(1) == 0)
         #expect(try !rows.step())
@@ -134,7 +139,8 @@ struct ConnectionTests {
     }
 
     @Test(
-        "A path with URI metacharacters is taken literally", arguments: ["a%41?b#c.db", "é%41?ü#.db", "blank and 'quote'.db"])
+        "A path with URI metacharacters is taken literally",
+        arguments: ["a%41?b#c.db", "é%41?ü#.db", "blank and 'quote'.db"])
     func pathWithURICharactersOpensLiterally(name: String) throws {
         let path = directory.file(name)
         let odd = try Connection(path, as: .scratch)

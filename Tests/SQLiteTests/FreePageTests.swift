@@ -64,8 +64,11 @@ struct FreePageTests {
         #expect(try file.text("PRAGMA integrity_check") == "ok")
     }
 
-    /// A transaction larger than the cache spills. At commit, SQLite rewrites the headers of the frames that it has overwritten.
-    @Test("A commit that spilled is in the files when it returns", arguments: [ConnectionProfile.durableWriter, .stateWriter])
+    /// A transaction larger than the cache spills. At commit, SQLite rewrites the headers of the frames that it has
+    /// overwritten.
+    @Test(
+        "A commit that spilled is in the files when it returns",
+        arguments: [ConnectionProfile.durableWriter, .stateWriter])
     func spilledCommitIsInFilesWhenItReturns(profile: ConnectionProfile) throws {
         // Create the file first: the connection that creates it does not use the VFS's write batching.
         _ = try Connection(path, as: profile)
@@ -78,7 +81,9 @@ struct FreePageTests {
                 try writer.execute("INSERT OR REPLACE INTO t VALUES (\(row * 37 % 600), \(round), randomblob(1500))")
             }
             try writer.execute("COMMIT")
-            for suffix in ["", "-wal"] { try Files.write(Files.read(path + suffix), to: directory.file("\(round).db" + suffix)) }
+            for suffix in ["", "-wal"] {
+                try Files.write(Files.read(path + suffix), to: directory.file("\(round).db" + suffix))
+            }
             let copy = try Connection(directory.file("\(round).db"), as: profile)
             #expect(try copy.integer("SELECT count(*) FROM t WHERE round = \(round)") == 600)
         }

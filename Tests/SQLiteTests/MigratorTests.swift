@@ -25,7 +25,8 @@ struct MigratorTests {
         #expect(try Migrator.version(of: database) == 4)
         #expect(try database.integer("SELECT count(*) FROM a") == 1)
         #expect(
-            try database.text("SELECT group_concat(number || ' ' || title, ', ') FROM schema_migrations") == "1 first, 4 second")
+            try database.text("SELECT group_concat(number || ' ' || title, ', ') FROM schema_migrations")
+                == "1 first, 4 second")
     }
 
     @Test func migrationWaitsForItsFormat() throws {
@@ -38,7 +39,8 @@ struct MigratorTests {
     @Test("A failed migration rolls back, and earlier ones stay applied")
     func failedMigrationRollsBackAndKeepsEarlierOnes() throws {
         let broken = Migration(
-            number: 5, title: "broken", sql: "CREATE TABLE c(x); INSERT INTO c VALUES (1); INSERT INTO nowhere VALUES (1);")
+            number: 5, title: "broken",
+            sql: "CREATE TABLE c(x); INSERT INTO c VALUES (1); INSERT INTO nowhere VALUES (1);")
         #expect(throws: StorageError.self) {
             try Migrator.migrate(database, [Self.first, Self.second, broken], upTo: 1)
         }

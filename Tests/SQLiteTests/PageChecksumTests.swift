@@ -50,7 +50,9 @@ struct PageChecksumTests {
         #expect(intact[20] == 8, "eight bytes of each page are reserved")
     }
 
-    @Test("A flipped byte in the pointer map is detected by an integrity check and by a vacuum", arguments: [0, 3000, 4090])
+    @Test(
+        "A flipped byte in the pointer map is detected by an integrity check and by a vacuum",
+        arguments: [0, 3000, 4090])
     func corruptPointerMapIsDetectedByCheckAndVacuum(offset: Int) throws {
         let copy = directory.file("copy.db")
         var bytes = intact
@@ -96,24 +98,31 @@ struct PageChecksumTests {
         for offset in 0..<100 {
             for bit: UInt8 in [1, 0x80] {
                 let (rows, error) = try readModifiedCopy { $0[offset] ^= bit }
-                #expect(rows == nil && error?.isCorruption == true, "byte \(offset): \(error?.description ?? "no error")")
+                #expect(
+                    rows == nil && error?.isCorruption == true, "byte \(offset): \(error?.description ?? "no error")")
             }
         }
     }
 
-    @Test("A file whose reserved-bytes field is corrupt is reported, not read without checksums", arguments: [1, 2, 4, 8, 128])
+    @Test(
+        "A file whose reserved-bytes field is corrupt is reported, not read without checksums",
+        arguments: [1, 2, 4, 8, 128])
     func lostChecksumFlagIsReported(bit: UInt8) throws {
-        // No large values, with which SQLite would notice by itself. These pages parse the same with and without reserved bytes.
+        // No large values, with which SQLite would notice by itself. These pages parse the same with and without
+        // reserved bytes.
         let small = directory.file("small.db")
         let connection = try Connection(small, as: .stateWriter)
-        try connection.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value TEXT) STRICT; INSERT INTO t VALUES (1, 'v')")
+        try connection.execute(
+            "CREATE TABLE t(id INTEGER PRIMARY KEY, value TEXT) STRICT; INSERT INTO t VALUES (1, 'v')")
         try connection.checkpoint(.truncate)
         connection.close()
         var bytes = try Files.read(small)
         bytes[20] ^= bit
         try Files.write(bytes, to: small)
         for profile: ConnectionProfile in [.reader, .immutable, .stateWriter] {
-            let error = try #require(throws: StorageError.self) { try Connection(small, as: profile).text("SELECT value FROM t") }
+            let error = try #require(throws: StorageError.self) {
+                try Connection(small, as: profile).text("SELECT value FROM t")
+            }
             #expect(error.isCorruption, "\(profile): \(error)")
         }
     }
@@ -147,10 +156,13 @@ struct PageChecksumTests {
     }
 
     @Test(
-        "The sqlite3 shell reads the file", .enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)")
+        "The sqlite3 shell reads the file",
+        .enabled(if: Shell.path != nil, "needs the sqlite3 command (apt-get install sqlite3)")
     )
     func sqliteShellReadsFile() throws {
-        #expect(try Shell.run(path, "PRAGMA integrity_check; SELECT count(*), sum(length(value)) FROM t") == "ok\n301|27000\n")
+        #expect(
+            try Shell.run(path, "PRAGMA integrity_check; SELECT count(*), sum(length(value)) FROM t")
+                == "ok\n301|27000\n")
     }
 }
 

@@ -37,7 +37,9 @@ struct SealTests {
     @Test func libraryPassesStartupTest() {
         #expect(SQLiteLibrary.problem == nil)
         // Set by tools/test-sqlite-versions, so that it cannot test the system's library by mistake.
-        if let expected = getenv("ETCLITE_EXPECTED_SQLITE") { #expect(SQLiteLibrary.version == String(cString: expected)) }
+        if let expected = getenv("ETCLITE_EXPECTED_SQLITE") {
+            #expect(SQLiteLibrary.version == String(cString: expected))
+        }
     }
 
     @Test func oldLibraryIsRejected() {

@@ -33,12 +33,17 @@ private func name(_ id: UInt64) -> String { String(UnicodeScalar(UInt8(0x60 + id
 @Suite("Initial members check with a quorum before bootstrapping")
 struct BootstrapQuorumTests {
     private func quorum(_ count: UInt64) -> BootstrapQuorum {
-        let members = (1...count).map { BootstrapCluster.Member(id: $0, name: name($0), peerURLs: ["http://127.0.0.1:\($0)"]) }
-        return BootstrapQuorum(bootstrap: BootstrapCluster(clusterID: 0xc, localID: 1, members: members), client: client) { _ in }
+        let members = (1...count).map {
+            BootstrapCluster.Member(id: $0, name: name($0), peerURLs: ["http://127.0.0.1:\($0)"])
+        }
+        return BootstrapQuorum(
+            bootstrap: BootstrapCluster(clusterID: 0xc, localID: 1, members: members), client: client
+        ) { _ in }
     }
 
     @Test(
-        "Enough other members must respond to form a majority with this one", arguments: [(2, 1), (3, 1), (4, 2), (5, 2), (9, 4)])
+        "Enough other members must respond to form a majority with this one",
+        arguments: [(2, 1), (3, 1), (4, 2), (5, 2), (9, 4)])
     func quorumNeedsMajorityIncludingSelf(count: UInt64, needed: Int) throws {
         #expect(quorum(count).requiredResponses == needed)
         let responses = (0..<needed).map { (url: "\($0)", cluster: running(Int(count))) }
@@ -52,9 +57,13 @@ struct BootstrapQuorumTests {
         let text = failure {
             _ = try quorum(3).hasQuorum([("x", running(3)), ("y", running(3, published: [1, 2]))], logsStatus: true)
         }
-        #expect(text == "member 1 has already been bootstrapped. To make room for a new member, run: etclitectl member remove 1")
+        #expect(
+            text
+                == "member 1 has already been bootstrapped. To make room for a new member, run: etclitectl member remove 1"
+        )
         // The others have published and this member has not, so it is only late.
-        #expect(failure { _ = try quorum(3).hasQuorum([("y", running(3, published: [2, 3]))], logsStatus: true) } == nil)
+        #expect(
+            failure { _ = try quorum(3).hasQuorum([("y", running(3, published: [2, 3]))], logsStatus: true) } == nil)
     }
 
     @Test("A member that the running cluster does not list was removed and cannot bootstrap again")
@@ -67,11 +76,14 @@ struct BootstrapQuorumTests {
 
     @Test("A member of another cluster neither counts nor aborts startup", arguments: [[], [2]] as [Set<UInt64>])
     func memberOfAnotherClusterIsIgnored(published: Set<UInt64>) throws {
-        let isEnough = try quorum(3).hasQuorum([("http://x", running(3, cluster: 0xd, published: published))], logsStatus: true)
+        let isEnough = try quorum(3).hasQuorum(
+            [("http://x", running(3, cluster: 0xd, published: published))], logsStatus: true)
         #expect(!isEnough)
     }
 
-    @Test("A request to another member gets a second and two election timeouts", arguments: [(100, 3), (1000, 3), (5000, 11)])
+    @Test(
+        "A request to another member gets a second and two election timeouts",
+        arguments: [(100, 3), (1000, 3), (5000, 11)])
     func timeoutFollowsTheElectionTimeout(milliseconds: Int, seconds: Int) {
         #expect(PeerClient(loop: client.loop, electionMilliseconds: milliseconds).timeoutSeconds == seconds)
     }
@@ -91,7 +103,8 @@ struct JoiningTests {
 
     private func bootstrap(_ cluster: RunningCluster, _ arguments: [String]) throws -> BootstrapCluster {
         let configuration = LaunchResult(["--initial-cluster-state=existing"] + arguments).configuration
-        return try configuration.joinExistingCluster(cluster, InitialCluster(parsing: configuration.initialCluster), .memory())
+        return try configuration.joinExistingCluster(
+            cluster, InitialCluster(parsing: configuration.initialCluster), .memory())
     }
 
     private static let advertise = "--initial-advertise-peer-urls=http://127.0.0.1:3"
@@ -112,14 +125,18 @@ struct JoiningTests {
     func invalidJoinIsRejected() {
         let flags = ["--name=c", Self.advertise, Self.initial]
         #expect(
-            joining(running(2, published: [1, 2]), flags)?.hasSuffix(" RemovedMemberIDs:[]}: member count is unequal") == true)
-        let other = ["--name=c", "--initial-advertise-peer-urls=http://127.0.0.1:9", Self.initial.replacing(":3", with: ":9")]
+            joining(running(2, published: [1, 2]), flags)?.hasSuffix(" RemovedMemberIDs:[]}: member count is unequal")
+                == true)
+        let other = [
+            "--name=c", "--initial-advertise-peer-urls=http://127.0.0.1:9", Self.initial.replacing(":3", with: ":9"),
+        ]
         #expect(
             joining(running(3, published: [1, 2]), other)?.hasSuffix(
                 #"PeerURLs: no match found for existing member (3, [http://127.0.0.1:3]), last resolver error (resolved urls: "http://127.0.0.1:3" != "http://127.0.0.1:9")"#
             ) == true)
         #expect(
-            joining(running(3, published: [1, 2, 3]), flags)?.hasPrefix("member 3 has already been bootstrapped, and its data")
+            joining(running(3, published: [1, 2, 3]), flags)?.hasPrefix(
+                "member 3 has already been bootstrapped, and its data")
                 == true)
         let tooNew = joining(running(3, published: [1, 2], format: 99), flags)
         #expect(tooNew?.hasPrefix("incompatible with current running cluster, which has format 99") == true)
@@ -141,9 +158,11 @@ struct PeersJoinTests {
         let unknown = try join("machine4", 4).membership(in: cluster)
         #expect(unknown == nil)
         #expect(
-            failure { _ = try join("b", 2).membership(in: cluster) }?.hasPrefix("member 2 has already been bootstrapped") == true)
+            failure { _ = try join("b", 2).membership(in: cluster) }?.hasPrefix(
+                "member 2 has already been bootstrapped") == true)
         #expect(
-            failure { _ = try join("x", 2).membership(in: cluster) } == #"http://127.0.0.1:2 belongs to the member named "b""#)
+            failure { _ = try join("x", 2).membership(in: cluster) }
+                == #"http://127.0.0.1:2 belongs to the member named "b""#)
         #expect(
             failure { _ = try join("b", 4).membership(in: cluster) }?.hasPrefix(
                 #"the cluster has a member named "b" at http://127.0.0.1:2; choose another -name"#) == true)
@@ -152,10 +171,14 @@ struct PeersJoinTests {
     @Test("The peer list takes addresses and URLs from both flags and omits this member")
     func peerListMergesFlagsAndOmitsSelf() {
         let configuration = LaunchResult(
-            ["-peer-addr=127.0.0.1:7002", "-peers=127.0.0.1:7001, http://127.0.0.1:7002,127.0.0.1:7001", "-peers-file=f"],
+            [
+                "-peer-addr=127.0.0.1:7002", "-peers=127.0.0.1:7001, http://127.0.0.1:7002,127.0.0.1:7001",
+                "-peers-file=f",
+            ],
             hostEnvironment: .memory(files: ["f": "node1:7001\n[::1]:7003\n"])
         ).configuration
-        #expect(configuration.joinPeers.map(\.text) == ["http://127.0.0.1:7001", "http://node1:7001", "http://[::1]:7003"])
+        #expect(
+            configuration.joinPeers.map(\.text) == ["http://127.0.0.1:7001", "http://node1:7001", "http://[::1]:7003"])
         // A list with only the member itself means bootstrapping.
         #expect(LaunchResult(["-peer-addr=127.0.0.1:7001", "-peers=127.0.0.1:7001"]).configuration.joinPeers.isEmpty)
     }
@@ -165,7 +188,8 @@ struct PeersJoinTests {
         #expect(
             LaunchResult(["-peers=foo"]).lines.last
                 == LaunchResult.verifying(#"-peers has "foo", which does not have the form host:port"#))
-        #expect(LaunchResult(["-peers-file=f"]).lines.last == LaunchResult.verifying("open f: no such file or directory"))
+        #expect(
+            LaunchResult(["-peers-file=f"]).lines.last == LaunchResult.verifying("open f: no such file or directory"))
         #expect(
             LaunchResult(["-peers=127.0.0.1:1", "-initial-cluster=default=http://localhost:2380"]).lines.last
                 == LaunchResult.verifying("Set only one of flags -peers and -initial-cluster"))

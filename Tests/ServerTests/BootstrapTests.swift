@@ -76,7 +76,9 @@ struct BootstrapTests {
         #expect(outcome.code == nil)
         let bootstrap = try outcome.configuration.bootstrapCluster(hostEnvironment: .memory())
         #expect(
-            bootstrap.members.map { MemberIdentity.text($0.id) } == ["11796896800e7f4d", "4a84c8889f5d7a35", "b3a64181bea306fb"])
+            bootstrap.members.map { MemberIdentity.text($0.id) } == [
+                "11796896800e7f4d", "4a84c8889f5d7a35", "b3a64181bea306fb",
+            ])
         #expect(bootstrap.members.map(\.name) == ["a", "c", "b"])
         #expect(MemberIdentity.text(bootstrap.localID) == "b3a64181bea306fb")
         #expect(MemberIdentity.text(bootstrap.clusterID) == "917ad5c333e2593")
@@ -110,7 +112,8 @@ struct BootstrapTests {
             ["--name=a", Self.advertise + "http://10.0.0.1:1", "--initial-cluster=a=http://node1:1"],
             hostEnvironment: .memory(hosts: ["node1": "10.0.0.1"]))
         #expect(outcome.code == nil)
-        let bootstrap = try outcome.configuration.bootstrapCluster(hostEnvironment: .memory(hosts: ["node1": "10.0.0.1"]))
+        let bootstrap = try outcome.configuration.bootstrapCluster(
+            hostEnvironment: .memory(hosts: ["node1": "10.0.0.1"]))
         #expect(bootstrap.members.map(\.peerURLs) == [["http://node1:1"]])
     }
 
@@ -129,10 +132,13 @@ struct BootstrapTests {
         }
         // The order of the URLs does not matter.
         let two = LaunchResult([
-            "--name=a", Self.advertise + "\(advertised),http://[::5]:9", "--initial-cluster=a=http://[0::5]:9,a=\(listed)",
+            "--name=a", Self.advertise + "\(advertised),http://[::5]:9",
+            "--initial-cluster=a=http://[0::5]:9,a=\(listed)",
         ])
         #expect(two.code == nil, "\(two.lines)")
-        let twice = LaunchResult(["--name=a", Self.advertise + advertised, "--initial-cluster=a=\(advertised),b=\(listed)"])
+        let twice = LaunchResult([
+            "--name=a", Self.advertise + advertised, "--initial-cluster=a=\(advertised),b=\(listed)",
+        ])
         #expect(twice.lines.last?.contains("has duplicate url. For the flags") == true, "\(twice.lines)")
         let listening = LaunchResult([
             "--listen-client-urls=http://[::1]:1,http://[0::1]:1", "--advertise-client-urls=http://a:1",
@@ -144,7 +150,8 @@ struct BootstrapTests {
     func openDirectoryPermissionsCauseWarning() {
         func warnings(_ modes: [String: UInt32]) -> [String] {
             let directories = ["d": ["member"], "d/member": ["log.db", "tree.db"]]
-            let outcome = LaunchResult(["--data-dir=d"], hostEnvironment: .memory(directories: directories, modes: modes))
+            let outcome = LaunchResult(
+                ["--data-dir=d"], hostEnvironment: .memory(directories: directories, modes: modes))
             return outcome.notices.filter { $0.contains("permission") }
         }
         #expect(warnings(["d": 0o700, "d/member": 0o700]).isEmpty)
@@ -190,7 +197,8 @@ struct BootstrapTests {
     @Test("Foreign contents of a data directory are rejected or reported")
     func foreignDataDirectoryIsRejectedOrReported() {
         func last(_ names: [String], _ member: [String] = []) -> String? {
-            LaunchResult(["--data-dir=d"], hostEnvironment: .memory(directories: ["d": names, "d/member": member])).lines.last
+            LaunchResult(["--data-dir=d"], hostEnvironment: .memory(directories: ["d": names, "d/member": member]))
+                .lines.last
         }
         for files in [["log.db"], ["snap", "wal"]] {
             #expect(

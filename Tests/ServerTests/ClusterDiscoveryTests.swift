@@ -21,9 +21,11 @@ struct ClusterDiscoveryTests {
         let configuration = LaunchResult([
             "--discovery=\(Self.url)", "--name=test2", "--initial-advertise-peer-urls=http://localhost:22380",
         ]).configuration
-        let bootstrap = try configuration.bootstrapCluster(ServerConfiguration.cluster(of: values), hostEnvironment: .memory())
+        let bootstrap = try configuration.bootstrapCluster(
+            ServerConfiguration.cluster(of: values), hostEnvironment: .memory())
         #expect(
-            MemberIdentity.text(bootstrap.clusterID) == "ae0d4a553ba2d8dd" && MemberIdentity.text(bootstrap.localID) == ids[1])
+            MemberIdentity.text(bootstrap.clusterID) == "ae0d4a553ba2d8dd"
+                && MemberIdentity.text(bootstrap.localID) == ids[1])
     }
 
     @Test("Each registration must consist of one name and its URLs")
@@ -38,7 +40,8 @@ struct ClusterDiscoveryTests {
         }
         #expect(failure(["a=http://127.0.0.1:1,a=http://127.0.0.1:2", "b=http://127.0.0.1:3"]) == nil)
         for value in ["", "nonsense", "a=", "a=ftp://x:1", "a=http://x", "=http://x:1/y"] {
-            #expect(failure(["b=http://127.0.0.1:3", value]) == (value.isEmpty ? .duplicateName : .invalidURL), "\(value)")
+            #expect(
+                failure(["b=http://127.0.0.1:3", value]) == (value.isEmpty ? .duplicateName : .invalidURL), "\(value)")
         }
         #expect(failure(["a=http://127.0.0.1:1", "a=http://127.0.0.1:2"]) == .duplicateName)
         #expect(failure(["a=http://127.0.0.1:1,c=http://127.0.0.1:4", "b=http://127.0.0.1:2"]) == .duplicateName)
@@ -48,16 +51,20 @@ struct ClusterDiscoveryTests {
     func flagsAreValidatedWithDiscoveryAndProxy() {
         let existing = LaunchResult(["--discovery=\(Self.url)", "--initial-cluster-state=existing"])
         #expect(
-            existing.lines.last == LaunchResult.fatal("discovery URL should not be set when joining existing initial cluster"))
+            existing.lines.last
+                == LaunchResult.fatal("discovery URL should not be set when joining existing initial cluster"))
         // A process that may become a proxy need not advertise client URLs.
         let listening = ["--listen-client-urls=http://127.0.0.1:1", "--discovery=\(Self.url)"]
         #expect(LaunchResult(listening).code == nil)
         #expect(
-            LaunchResult(listening + ["--discovery-fallback=exit"]).lines.first?.contains("--advertise-client-urls is required")
+            LaunchResult(listening + ["--discovery-fallback=exit"]).lines.first?.contains(
+                "--advertise-client-urls is required")
                 == true)
         #expect(LaunchResult(["--listen-client-urls=http://127.0.0.1:1", "--proxy=on"]).code == nil)
         let limit = LaunchResult(["--proxy-dial-timeout=0"])
-        #expect(limit.lines.last == LaunchResult.verifying("--proxy-dial-timeout must be between 1 and 86400000 (set to 0)"))
+        #expect(
+            limit.lines.last == LaunchResult.verifying("--proxy-dial-timeout must be between 1 and 86400000 (set to 0)")
+        )
     }
 
     @Test("A proxy's directory restarts as a proxy, even with the member directory that etcd's fallback leaves")
@@ -77,7 +84,8 @@ struct ClusterDiscoveryTests {
     // MARK: DNS
 
     private static let hosts = [
-        "infra0.example.test": ["10.0.0.1", "fd00::1"], "infra1.example.test": ["10.0.0.2"], "infra2.example.test": ["10.0.0.3"],
+        "infra0.example.test": ["10.0.0.1", "fd00::1"], "infra1.example.test": ["10.0.0.2"],
+        "infra2.example.test": ["10.0.0.3"],
         "mine": ["fd00::1"], "10.0.0.2": ["10.0.0.2"],
     ]
 
@@ -114,9 +122,11 @@ struct ClusterDiscoveryTests {
             Self.targets(.https, ["gone.example.test"] + Self.three), own: "https://infra2.example.test:2380")
         #expect(
             found.text
-                == "0=https://infra0.example.test:2380,1=https://infra1.example.test:2380,me=https://infra2.example.test:2380")
+                == "0=https://infra0.example.test:2380,1=https://infra1.example.test:2380,me=https://infra2.example.test:2380"
+        )
         #expect(found.notices.first?.text.contains("gone.example.test: no such host") == true)
-        #expect(found.notices.last?.text == "got bootstrap from DNS for etcd-server at me=https://infra2.example.test:2380")
+        #expect(
+            found.notices.last?.text == "got bootstrap from DNS for etcd-server at me=https://infra2.example.test:2380")
         #expect(
             throws: SRVCluster.failure(
                 "bootstrap at https://infra0.example.test:2380 from DNS for etcd-server has scheme mismatch with expected peer http://mine:2380"
@@ -141,7 +151,9 @@ struct ClusterDiscoveryTests {
         ]).configuration
         let bootstrap = try configuration.bootstrapCluster(InitialCluster(parsing: text), hostEnvironment: .memory())
         #expect(
-            bootstrap.members.map { MemberIdentity.text($0.id) } == ["2603c73885989684", "454dbb2a383a8dda", "6fb8ca03653f5717"])
+            bootstrap.members.map { MemberIdentity.text($0.id) } == [
+                "2603c73885989684", "454dbb2a383a8dda", "6fb8ca03653f5717",
+            ])
         #expect(MemberIdentity.text(bootstrap.clusterID) == "58d1c91619ea60b9")
         #expect(MemberIdentity.text(bootstrap.localID) == "454dbb2a383a8dda")
     }

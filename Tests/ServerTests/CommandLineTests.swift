@@ -100,7 +100,9 @@ struct CommandLineTests {
         #expect(outcome.lines == [LaunchResult.verifying("'\(word)' is not supported by this version of etclite")])
     }
 
-    @Test("Help prints the usage on standard error and every flag on standard output", arguments: ["-h", "-help", "--help"])
+    @Test(
+        "Help prints the usage on standard error and every flag on standard output",
+        arguments: ["-h", "-help", "--help"])
     func helpPrintsUsageAndAllFlags(flag: String) {
         let outcome = LaunchResult(["--name", "x", flag, "--bogus"])
         #expect(outcome.code == 0)

@@ -33,8 +33,10 @@ struct ComponentSettingsTests {
     func electionTimeoutRaisesTheDeadlinesBetweenMembers() {
         let near = configuration("election-timeout=500")
         let far = configuration("election-timeout=20000")
-        #expect(near.peerLimits.connectTimeoutMilliseconds == 2000 && far.peerLimits.connectTimeoutMilliseconds == 20_000)
-        #expect(near.peerLimits.tcpUserTimeoutMilliseconds == 3000 && far.peerLimits.tcpUserTimeoutMilliseconds == 20_000)
+        #expect(
+            near.peerLimits.connectTimeoutMilliseconds == 2000 && far.peerLimits.connectTimeoutMilliseconds == 20_000)
+        #expect(
+            near.peerLimits.tcpUserTimeoutMilliseconds == 3000 && far.peerLimits.tcpUserTimeoutMilliseconds == 20_000)
         #expect(near.peerLimits.handshakeTimeoutSeconds == 5 && far.peerLimits.handshakeTimeoutSeconds == 40)
         #expect(near.peerLimits.idleTimeoutSeconds == 15 && far.peerLimits.idleTimeoutSeconds == 40)
         #expect(near.clientAPI.probeTimeoutMilliseconds == 1000 && far.clientAPI.probeTimeoutMilliseconds == 20_000)

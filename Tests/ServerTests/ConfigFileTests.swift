@@ -109,7 +109,8 @@ struct ConfigFileTests {
             """
         ).configuration
         #expect(
-            nested.clientTLS.certificateFile == "/c" && nested.clientTLS.keyFile == "/k" && nested.clientTLS.trustedCAFile == "/t"
+            nested.clientTLS.certificateFile == "/c" && nested.clientTLS.keyFile == "/k"
+                && nested.clientTLS.trustedCAFile == "/t"
         )
         #expect(nested.clientTLS.requiresCertificate && !nested.clientAutoTLS && nested.peerAutoTLS)
         #expect(nested.peerTLS.revocationFile == "/r" && nested.peerTLS.trustsAnyServer)
@@ -222,7 +223,8 @@ struct ConfigFileTests {
                 == "unexpected error setting up listen-client-urls: URL address does not have the form \"host:port\": http://127.0.0.1"
         )
         #expect(
-            outcome("initial-cluster-state: foo").lines.last == LaunchResult.verifying("unexpected clusterState \"foo\""))
+            outcome("initial-cluster-state: foo").lines.last
+                == LaunchResult.verifying("unexpected clusterState \"foo\""))
         #expect(outcome("proxy: foo").lines.last == "unexpected error setting up proxyFlag: invalid value")
     }
 

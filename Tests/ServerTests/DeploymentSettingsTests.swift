@@ -14,13 +14,15 @@ struct DeploymentSettingsTests {
     private func expectAccepted(_ result: LaunchResult, sourceLocation: SourceLocation = #_sourceLocation) {
         #expect(result.code == nil, "\(result.stderr)", sourceLocation: sourceLocation)
         #expect(
-            result.notices.filter { $0.contains("unknown") || $0.contains("unrecognized") } == [], sourceLocation: sourceLocation)
+            result.notices.filter { $0.contains("unknown") || $0.contains("unrecognized") } == [],
+            sourceLocation: sourceLocation)
     }
 
     @Test(arguments: [
         // kubeadm, with etcd 3.5 and 3.6
         encrypted + " --experimental-initial-corrupt-check=true --experimental-watch-progress-notify-interval=5s",
-        encrypted + " --feature-gates=InitialCorruptCheck=true --watch-progress-notify-interval=5s --snapshot-count=10000",
+        encrypted
+            + " --feature-gates=InitialCorruptCheck=true --watch-progress-notify-interval=5s --snapshot-count=10000",
         // Talos
         encrypted + " --auto-tls=false --peer-auto-tls=false --experimental-compact-hash-check-enabled=true",
         // envtest
@@ -34,13 +36,16 @@ struct DeploymentSettingsTests {
 
     @Test func variablesAreAccepted() {
         let variables = [
-            "AUTO_COMPACTION_MODE": "revision", "AUTO_COMPACTION_RETENTION": "1000", "QUOTA_BACKEND_BYTES": "4294967296",
-            "SNAPSHOT_COUNT": "50000", "ENABLE_V2": "true", "PROXY": "off", "METRICS": "basic", "MAX_REQUEST_BYTES": "1572864",
+            "AUTO_COMPACTION_MODE": "revision", "AUTO_COMPACTION_RETENTION": "1000",
+            "QUOTA_BACKEND_BYTES": "4294967296",
+            "SNAPSHOT_COUNT": "50000", "ENABLE_V2": "true", "PROXY": "off", "METRICS": "basic",
+            "MAX_REQUEST_BYTES": "1572864",
             "EXPERIMENTAL_INITIAL_CORRUPT_CHECK": "True", "EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL": "5s",
             "ENABLE_GRPC_GATEWAY": "true", "EXPERIMENTAL_MAX_LEARNERS": "3", "SOCKET_REUSE_ADDRESS": "true",
             "EXPERIMENTAL_WARNING_APPLY_DURATION": "200ms", "ENABLE_PPROF": "true", "UNSAFE_NO_FSYNC": "true",
         ]
-        expectAccepted(LaunchResult([], environment: Dictionary(uniqueKeysWithValues: variables.map { ("ETCD_" + $0, $1) })))
+        expectAccepted(
+            LaunchResult([], environment: Dictionary(uniqueKeysWithValues: variables.map { ("ETCD_" + $0, $1) })))
     }
 
     @Test("A file like that of k3s and RKE2")

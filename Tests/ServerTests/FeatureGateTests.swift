@@ -11,21 +11,28 @@ struct FeatureGateTests {
     @Test(arguments: ["watch-progress-notify-interval", "experimental-watch-progress-notify-interval"])
     func bothNamesWorkAsFlagVariableAndKey(name: String) {
         let variable = "ETCD_" + name.uppercased().replacing("-", with: "_")
-        for result in [LaunchResult(["--\(name)=2s"]), LaunchResult([], environment: [variable: "2s"]), file("\(name): 2e9")] {
+        for result in [
+            LaunchResult(["--\(name)=2s"]), LaunchResult([], environment: [variable: "2s"]), file("\(name): 2e9"),
+        ] {
             #expect(result.configuration.replica.watchProgressNanoseconds == 2_000_000_000)
             #expect(!result.notices.contains { $0.hasPrefix("W") && $0.lowercased().contains("progress") })
         }
     }
 
     @Test func differentValuesUnderBothNamesAreRejected() {
-        let variables = LaunchResult([], environment: ["ETCD_MAX_LEARNERS": "2", "ETCD_EXPERIMENTAL_MAX_LEARNERS": "3"])
+        let variables = LaunchResult(
+            [], environment: ["ETCD_MAX_LEARNERS": "2", "ETCD_EXPERIMENTAL_MAX_LEARNERS": "3"])
         #expect(variables.stderr.contains("have different values"))
         #expect(file("max-learners: 2\nexperimental-max-learners: 3").stderr.contains("sets max-learners twice"))
     }
 
     @Test(arguments: [
-        ("Other=true", "unrecognized feature gate: Other"), ("LeaseCheckpoint", "missing bool value for LeaseCheckpoint"),
-        ("LeaseCheckpoint=on", "invalid value of LeaseCheckpoint=on, err: strconv.ParseBool: parsing \"on\": invalid syntax"),
+        ("Other=true", "unrecognized feature gate: Other"),
+        ("LeaseCheckpoint", "missing bool value for LeaseCheckpoint"),
+        (
+            "LeaseCheckpoint=on",
+            "invalid value of LeaseCheckpoint=on, err: strconv.ParseBool: parsing \"on\": invalid syntax"
+        ),
     ])
     func invalidGateIsRejectedWithEtcdMessage(text: String, message: String) {
         let flag = LaunchResult(["--feature-gates=\(text)"])
@@ -35,7 +42,9 @@ struct FeatureGateTests {
     }
 
     @Test func repeatedGatesAddUpAndNamedOnesOverrideAllAlpha() {
-        let repeated = LaunchResult(["--feature-gates=InitialCorruptCheck=true,", "--feature-gates= LeaseCheckpoint = true"])
+        let repeated = LaunchResult([
+            "--feature-gates=InitialCorruptCheck=true,", "--feature-gates= LeaseCheckpoint = true",
+        ])
         #expect(repeated.configuration.replica.checksStateAtStart && repeated.configuration.replica.checkpointsLeases)
         let all = LaunchResult(["--feature-gates=InitialCorruptCheck=false,AllAlpha=true"]).configuration
         #expect(!all.replica.checksStateAtStart && all.replica.checkpointsLeases)
@@ -44,11 +53,13 @@ struct FeatureGateTests {
     @Test func gateThatContradictsItsFlagIsRejected() {
         let flag = "--experimental-initial-corrupt-check"
         #expect(LaunchResult([flag, "--feature-gates=InitialCorruptCheck=false"]).stderr.contains("contradicts"))
-        #expect(LaunchResult([flag, "--feature-gates=InitialCorruptCheck=true"]).configuration.replica.checksStateAtStart)
+        #expect(
+            LaunchResult([flag, "--feature-gates=InitialCorruptCheck=true"]).configuration.replica.checksStateAtStart)
     }
 
     @Test func onlyGatesWithoutEffectCauseWarning() {
-        let notices = LaunchResult(["--feature-gates=LeaseCheckpoint=true,FastLeaseKeepAlive=true,PriorityRequest=true"]).notices
+        let notices = LaunchResult(["--feature-gates=LeaseCheckpoint=true,FastLeaseKeepAlive=true,PriorityRequest=true"]
+        ).notices
         let expected = "W | etcdmain: --feature-gates: PriorityRequest=true has no effect in this version of etclite"
         #expect(notices.filter { $0.contains("no effect") } == [expected])
     }

@@ -60,7 +60,8 @@ struct FlagTableTests {
                 ]
                 for result in results {
                     #expect(result.code == nil, "\(name): \(result.lines.last ?? "")")
-                    #expect(!result.notices.contains { $0.contains("unknown") || $0.contains("unrecognized") }, "\(name)")
+                    #expect(
+                        !result.notices.contains { $0.contains("unknown") || $0.contains("unrecognized") }, "\(name)")
                 }
             }
         }
@@ -68,7 +69,8 @@ struct FlagTableTests {
 
     @Test func documentListsEveryOptionWithItsOriginAndStatus() throws {
         let expected = OptionTable.all.filter { !OptionTable.legacyNames.contains($0.name) }.map { option in
-            let origin = Self.current.contains(option.name) ? "3.7" : Self.removed.contains(option.name) ? "3.5, 3.6" : "no"
+            let origin =
+                Self.current.contains(option.name) ? "3.7" : Self.removed.contains(option.name) ? "3.5, 3.6" : "no"
             let status =
                 switch option.support {
                 case .supported, .bootstrapOnly: "works"

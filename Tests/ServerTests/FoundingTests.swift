@@ -9,7 +9,8 @@ import Testing
         own: JoinIdentity(name: "a", token: "token", peerURLs: ["http://a:2380"]),
         peerURLs: ["a": ["http://a:2380"], "b": ["http://b:2380"], "c": ["http://c:2380"]])
 
-    private static func member(_ stage: FoundingStage?, of cluster: UInt64 = cluster, leads: Bool = false) -> JoinStatus {
+    private static func member(_ stage: FoundingStage?, of cluster: UInt64 = cluster, leads: Bool = false) -> JoinStatus
+    {
         JoinStatus(cluster: cluster, isLeader: leads, stage: stage)
     }
 
@@ -28,7 +29,9 @@ import Testing
     private static var allStatuses: [JoinStatus?] {
         var statuses: [JoinStatus?] = [nil, JoinStatus()]
         for stage in [FoundingStage.provisional, .confirmed, .established, nil] {
-            for id in cluster - 1...cluster + 1 { statuses += [member(stage, of: id), member(stage, of: id, leads: true)] }
+            for id in cluster - 1...cluster + 1 {
+                statuses += [member(stage, of: id), member(stage, of: id, leads: true)]
+            }
         }
         return statuses
     }
@@ -41,18 +44,23 @@ import Testing
     @Test func confirmedMemberNeverGivesUp() {
         for b in Self.allStatuses {
             for c in Self.allStatuses {
-                if case .giveUp = Self.decide(.confirmed, voters: ["b"], b, c) { Issue.record("it gives up after \([b, c])") }
+                if case .giveUp = Self.decide(.confirmed, voters: ["b"], b, c) {
+                    Issue.record("it gives up after \([b, c])")
+                }
             }
         }
     }
 
     @Test func firstMemberIsEstablishedOnlyWhenAllVoteAndNoneCanGiveUp() {
         // No other member of the cluster admits clients yet, as one of 1.1 would.
-        let statuses = Self.allStatuses.filter { $0?.stage != .established && ($0?.stage != nil || $0?.cluster != Self.cluster) }
+        let statuses = Self.allStatuses.filter {
+            $0?.stage != .established && ($0?.stage != nil || $0?.cluster != Self.cluster)
+        }
         for b in statuses {
             for c in statuses {
                 let isSafe = [b, c].allSatisfy { $0?.cluster == Self.cluster && $0?.stage != .provisional }
-                #expect((Self.decide(.confirmed, voters: ["a", "b", "c"], b, c) == .advance(to: .established)) == isSafe)
+                #expect(
+                    (Self.decide(.confirmed, voters: ["a", "b", "c"], b, c) == .advance(to: .established)) == isSafe)
                 #expect(Self.decide(.confirmed, voters: ["a", "b"], b, c) != .advance(to: .established))
                 #expect(Self.decide(.provisional, voters: ["a", "b", "c"], b, c) != .advance(to: .established))
             }
@@ -70,14 +78,17 @@ import Testing
     @Test func exactlyOneOfTwoFoundingsWithLeadersGoesOn() {
         let givesUp = { (rival: UInt64) in
             let other = Self.member(.provisional, of: rival, leads: true)
-            return if case .giveUp = Self.decide(.provisional, leads: true, voters: ["a"], other, nil) { true } else { false }
+            return if case .giveUp = Self.decide(.provisional, leads: true, voters: ["a"], other, nil) { true } else {
+                false
+            }
         }
         #expect(givesUp(Self.cluster + 1) && !givesUp(Self.cluster - 1))
     }
 
     @Test func removedMemberReturnsOnlyOnTheWordOfItsLeader() {
         let removed = RemovedMember(listed: Self.listed, cluster: Self.cluster, id: 1)
-        let follower = JoinStatus(cluster: Self.cluster, unreachable: [RunningCluster.Member(id: 2, peerURLs: ["http://A:2380"])])
+        let follower = JoinStatus(
+            cluster: Self.cluster, unreachable: [RunningCluster.Member(id: 2, peerURLs: ["http://A:2380"])])
         var leader = follower
         leader.isLeader = true
         var foreignLeader = leader

@@ -19,7 +19,8 @@ struct GatewayTests {
         let given = options(
             "x", "--endpoints", "a:1, b:2", "--listen-addr=:9", "--retry-delay", "1m1.5s", "--insecure-discovery",
             "--discovery-srv=d")
-        #expect(given?.endpoints == ["a:1", "b:2"] && given?.listenAddress == ":9" && given?.retryMilliseconds == 61_500)
+        #expect(
+            given?.endpoints == ["a:1", "b:2"] && given?.listenAddress == ":9" && given?.retryMilliseconds == 61_500)
         #expect(given?.isInsecureDiscoveryAllowed == true && given?.discoveryDomain == "d")
     }
 
@@ -29,7 +30,8 @@ struct GatewayTests {
         #expect(errorLine("--endpoints") == "Error: flag needs an argument: --endpoints")
         for value in ["5", "-1s", "0", "1000h"] {
             #expect(
-                errorLine("--retry-delay", value)?.hasPrefix("Error: invalid argument \"\(value)\" for \"--retry-delay\" flag: ")
+                errorLine("--retry-delay", value)?.hasPrefix(
+                    "Error: invalid argument \"\(value)\" for \"--retry-delay\" flag: ")
                     == true)
         }
         #expect(

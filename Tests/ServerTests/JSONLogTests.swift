@@ -7,10 +7,12 @@ import Testing
 
 @Suite("JSON log lines")
 struct JSONLogTests {
-    private func line(_ text: String, _ fields: KeyValuePairs<String, any ZapValue> = [:], in format: LogFormat = .json) -> String
+    private func line(_ text: String, _ fields: KeyValuePairs<String, any ZapValue> = [:], in format: LogFormat = .json)
+        -> String
     {
         let bytes = format.bytes(
-            level: .warning, label: "etcdserver", ZapEntry(text, fields), caller: "a.swift:1", time: 1_795_248_453_000_088_000)
+            level: .warning, label: "etcdserver", ZapEntry(text, fields), caller: "a.swift:1",
+            time: 1_795_248_453_000_088_000)
         return String(decoding: bytes, as: UTF8.self)
     }
 

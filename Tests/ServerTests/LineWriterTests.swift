@@ -87,7 +87,9 @@ struct LineWriterTests {
         let filler = String(repeating: "x", count: 1000)
         for _ in 0..<100 { write(filler, to: writer) }
         var seen = 0
-        while seen < 100, let line = pipe.line() { seen += line.hasPrefix("missing ") ? Int(line.dropFirst(8)) ?? 0 : 1 }
+        while seen < 100, let line = pipe.line() {
+            seen += line.hasPrefix("missing ") ? Int(line.dropFirst(8)) ?? 0 : 1
+        }
         #expect(seen == 100)
     }
 

@@ -20,9 +20,13 @@ struct LogOptionTests {
 
     @Test("Levels in any case, relative files and the journal are accepted")
     func levelsAndOutputsAreParsed() {
-        let configuration = LaunchResult(["--log-level=Warning", "--log-outputs=etcd.log,/dev/stdout,stdout,systemd/journal"])
-            .configuration
-        #expect(configuration.logLevel == .warning && configuration.logOutputs == [.file("etcd.log"), .standardOutput, .journal])
+        let configuration = LaunchResult([
+            "--log-level=Warning", "--log-outputs=etcd.log,/dev/stdout,stdout,systemd/journal",
+        ])
+        .configuration
+        #expect(
+            configuration.logLevel == .warning
+                && configuration.logOutputs == [.file("etcd.log"), .standardOutput, .journal])
     }
 
     @Test("Rotation has etcd's defaults, and a bad setting fails the start")
@@ -32,7 +36,8 @@ struct LogOptionTests {
         }
         #expect(launch(#"{"maxsize":0,"other":1}"#).configuration.logRotation == LogRotation())
         #expect(
-            launch(#"{"MaxSize":2,"maxage":3,"maxbackups":4,"localtime":true,"compress":true}"#).configuration.logRotation
+            launch(#"{"MaxSize":2,"maxage":3,"maxbackups":4,"localtime":true,"compress":true}"#).configuration
+                .logRotation
                 == LogRotation(maxBytes: 2 << 20, maxDays: 3, maxBackups: 4, usesLocalTime: true, compresses: true))
         #expect(launch(#"{"maxsize":9223372036854775807}"#).code == nil)
         for json in ["{", "[]", #"{"maxsize":"1"}"#, #"{"maxage":1.5}"#, #"{"compress":1}"#] {
@@ -56,7 +61,8 @@ struct LogOptionTests {
         }
         #expect(backups.newPath(at: now - day) != recent)
         backups.cleanUp(at: now)
-        #expect(try FileManager.default.contentsOfDirectory(atPath: directory) == ["etcd-2026-11-20T08-07-33.199.log.gz"])
+        #expect(
+            try FileManager.default.contentsOfDirectory(atPath: directory) == ["etcd-2026-11-20T08-07-33.199.log.gz"])
         #expect(FileManager.default.contents(atPath: recent + ".gz")?.starts(with: [0x1f, 0x8b]) == true)
     }
 
@@ -70,7 +76,9 @@ struct LogOptionTests {
         let journal = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue), 0)
         defer { _ = (close(journal), unlink(path)) }
         let bound = withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { bind(journal, $0, socklen_t(MemoryLayout<sockaddr_un>.size)) }
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                bind(journal, $0, socklen_t(MemoryLayout<sockaddr_un>.size))
+            }
         }
         try #require(bound == 0)
         let writer = LineWriter(descriptor: try #require(Journal.connect(path: path))) { _ in [] }

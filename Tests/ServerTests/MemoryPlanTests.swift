@@ -9,7 +9,12 @@ struct MemoryPlanTests {
             ([:], 2048),
             (["/proc/self/cgroup": "0::/\n", "/sys/fs/cgroup/memory.max": "max\n"], 2048),
             (["/proc/self/cgroup": "0::/a/b\n", "/sys/fs/cgroup/a/memory.max": "268435456\n"], 128),
-            (["/proc/self/cgroup": "4:memory:/a\n", "/sys/fs/cgroup/memory/a/memory.limit_in_bytes": "4294967296\n"], 512),
+            (
+                [
+                    "/proc/self/cgroup": "4:memory:/a\n",
+                    "/sys/fs/cgroup/memory/a/memory.limit_in_bytes": "4294967296\n",
+                ], 512
+            ),
         ] as [([String: String], Int)])
     func budgetFollowsTheLowerOfMachineAndCgroup(files: [String: String], mebibytes: Int) {
         let plan = MemoryPlan { $0 == "/proc/meminfo" ? "MemTotal: 67108864 kB\nMemFree: 5 kB\n" : files[$0] }

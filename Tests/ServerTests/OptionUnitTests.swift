@@ -21,7 +21,9 @@ struct OptionUnitTests {
 
     @Test(arguments: sizes)
     func sizeIsConvertedToBytes(text: String, bytes: Int) throws {
-        for result in try launches("history-max-bytes", text) { #expect(result.configuration.history.maxBytes == bytes) }
+        for result in try launches("history-max-bytes", text) {
+            #expect(result.configuration.history.maxBytes == bytes)
+        }
     }
 
     @Test(arguments: [("5m", 300_000), ("1d", 86_400_000), ("7000", 7000), ("500us", 1), ("0s", 0)])

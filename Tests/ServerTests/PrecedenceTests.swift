@@ -18,7 +18,9 @@ struct PrecedenceTests {
     @Test func configFileReplacesAllFlagsAndVariables() {
         let outcome = LaunchResult(
             ["--name=a", "--snapshot-count=7", "--config-file", "/c.yml"],
-            environment: ["ETCD_NAME": "e", "ETCD_HEARTBEAT_INTERVAL": "not a number", "ETCD_CLIENT_CERT_AUTH": "false"],
+            environment: [
+                "ETCD_NAME": "e", "ETCD_HEARTBEAT_INTERVAL": "not a number", "ETCD_CLIENT_CERT_AUTH": "false",
+            ],
             hostEnvironment: .memory(files: ["/c.yml": "name: f\nheartbeat-interval: 30"]))
         #expect(outcome.configuration.name == "f")
         #expect(outcome.configuration.heartbeatMilliseconds == 30)
@@ -60,7 +62,9 @@ struct PrecedenceTests {
     @Test(arguments: ["ETCD_S3_SECRET_KEY": "hunter2", "ETCD_DISCOVERY_PROXY": "http://ann:hunter2@127.0.0.1:1"])
     func keyOrPasswordOfURLIsNotLogged(name: String, value: String) {
         let notices = LaunchResult([], environment: [name: value]).notices
-        #expect(notices.contains { $0.hasSuffix(name + "=***") } && !notices.contains { $0.contains("hunter2") }, "\(notices)")
+        #expect(
+            notices.contains { $0.hasSuffix(name + "=***") } && !notices.contains { $0.contains("hunter2") },
+            "\(notices)")
     }
 
     @Test(

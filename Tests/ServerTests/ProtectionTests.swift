@@ -16,7 +16,8 @@ struct ProtectionTests {
         """
 
     private func start(_ file: String, _ flags: [String] = [], environment: [String: String] = [:]) -> LaunchResult {
-        LaunchResult(["--config-file=c"] + flags, environment: environment, hostEnvironment: .memory(files: ["c": file]))
+        LaunchResult(
+            ["--config-file=c"] + flags, environment: environment, hostEnvironment: .memory(files: ["c": file]))
     }
 
     @Test func allowedNamesOfSecurityBlocksReachBothPorts() {
@@ -54,7 +55,9 @@ struct ProtectionTests {
                 peer-transport-security: {client-cert-file: /c, client-key-file: /d, skip-client-san-verification: true}
                 """
         ).configuration
-        let files = [configuration.clientTLS, configuration.peerTLS].flatMap { [$0.clientCertificateFile, $0.clientKeyFile] }
+        let files = [configuration.clientTLS, configuration.peerTLS].flatMap {
+            [$0.clientCertificateFile, $0.clientKeyFile]
+        }
         #expect(files == ["/a", "/b", "/c", "/d"] && !configuration.peerTLS.checksAddress)
     }
 
@@ -65,7 +68,10 @@ struct ProtectionTests {
         ("allowed-cn: [a]", "unknown key"),
         ("trusted_ca_file: /ca", "unknown key"),
         ("<<: {client-cert-authh: true}", "unknown key"),
-        ("client-transport-security: {client-cert-auth: true}\nclient-transport-security: {auto-tls: false}", "key is repeated"),
+        (
+            "client-transport-security: {client-cert-auth: true}\nclient-transport-security: {auto-tls: false}",
+            "key is repeated"
+        ),
         ("peer-transport-security: {client-cert-auth: true, client-cert-auth: false}", "key is repeated"),
         ("---\nclient-transport-security: {client-cert-auth: true}", "not in the first document"),
         ("client-cert-auth: true\nclient-transport-security: {client-cert-auth: false}", "sets client-cert-auth twice"),
@@ -100,14 +106,16 @@ struct ProtectionTests {
 
     @Test func securityFlagMissingFromConfigFileAbortsStartup() {
         for outcome in [
-            start(Self.encrypted, ["--client-cert-auth"]), start(Self.encrypted, environment: ["ETCD_PEER_CERT_ALLOWED_CN": "a"]),
+            start(Self.encrypted, ["--client-cert-auth"]),
+            start(Self.encrypted, environment: ["ETCD_PEER_CERT_ALLOWED_CN": "a"]),
             start(Self.encrypted + "client-cert-auth: false", ["--client-cert-auth"]),
             start(Self.encrypted, ["--tls-min-version=TLS1.3"]),
         ] {
             #expect(outcome.code == 1 && outcome.stderr.contains("would be ignored"), "\(outcome.stderr)")
         }
         #expect(
-            start(Self.encrypted + "client-cert-auth: true", ["--client-cert-auth"]).configuration.clientTLS.requiresCertificate)
+            start(Self.encrypted + "client-cert-auth: true", ["--client-cert-auth"]).configuration.clientTLS
+                .requiresCertificate)
     }
 
     @Test(arguments: [

@@ -20,7 +20,9 @@ struct StartupChecksTests {
             LaunchResult(["--history-retention=30d"]), LaunchResult([], environment: ["ETCD_HISTORY_RETENTION": "30d"]),
             LaunchResult(["--config-file=c"], hostEnvironment: .memory(files: ["c": "history-retention: 30d"])),
         ]
-        for result in results { #expect(result.code == nil && result.configuration.history.retention == 2_592_000_000_000_000) }
+        for result in results {
+            #expect(result.code == nil && result.configuration.history.retention == 2_592_000_000_000_000)
+        }
         for option in OptionTable.all where [.duration, .durationWithDays].contains(option.kind) {
             let isAccepted = LaunchResult(["--archive-dir=a", "--\(option.name)=1d"]).code == nil
             #expect(isAccepted == OptionTable.ownNames.contains(option.name), "\(option.name)")
@@ -30,7 +32,8 @@ struct StartupChecksTests {
     @Test func skipCheckStageTurnsV2OffAndToleratesItsKeys() {
         let outcome = LaunchResult(["--v2-deprecation=write-only-skip-check"])
         #expect(
-            outcome.code == nil && !outcome.configuration.clientAPI.isV2Enabled && !outcome.configuration.replica.forbidsV2Keys)
+            outcome.code == nil && !outcome.configuration.clientAPI.isV2Enabled
+                && !outcome.configuration.replica.forbidsV2Keys)
     }
 
     @Test(
@@ -73,7 +76,10 @@ struct StartupChecksTests {
                 "--election-timeout[60000ms] is too long, and should be set less than 50000ms"
             ),
             (["--heartbeat-interval=0"], "--heartbeat-interval must be >0 (set to 0ms)"),
-            (["--log-format=text", "--log-outputs=default,stdout"], #"multi logoutput for "default" is not supported yet"#),
+            (
+                ["--log-format=text", "--log-outputs=default,stdout"],
+                #"multi logoutput for "default" is not supported yet"#
+            ),
             (["--logger=foo"], #"unknown logger option "foo""#),
             (
                 ["--log-format=text", "--log-level=foo"],
@@ -131,7 +137,8 @@ struct StartupChecksTests {
         #expect(outcome.code == 1)
         #expect(
             outcome.lines == [
-                LaunchResult.verifying("--advertise-client-urls is required when --listen-client-urls is set explicitly"),
+                LaunchResult.verifying(
+                    "--advertise-client-urls is required when --listen-client-urls is set explicitly"),
                 "E | etcdmain: When listening on specific address(es), this etcd process must advertise accessible url(s) to each connected client.",
             ])
     }
@@ -156,7 +163,8 @@ struct StartupChecksTests {
     func invalidURLIsRejected(text: String, problem: String) {
         let outcome = LaunchResult(["--advertise-client-urls=\(text)"])
         #expect(outcome.code == 2)
-        #expect(outcome.lines.first == "invalid value \(GoFormat.quoted(text)) for flag -advertise-client-urls: \(problem)")
+        #expect(
+            outcome.lines.first == "invalid value \(GoFormat.quoted(text)) for flag -advertise-client-urls: \(problem)")
     }
 
     @Test("Unix socket URLs accept etcd's form and an absolute path")
@@ -185,7 +193,10 @@ struct StartupChecksTests {
                 "cannot listen on TLS for 127.0.0.1:22380: KeyFile and CertFile are not presented"
             ),
             (["--auto-compaction-retention=foo"], #"error parsing CompactionRetention: time: invalid duration "foo""#),
-            (["--auto-compaction-retention=0x10"], #"error parsing CompactionRetention: time: invalid duration "0x10""#),
+            (
+                ["--auto-compaction-retention=0x10"],
+                #"error parsing CompactionRetention: time: invalid duration "0x10""#
+            ),
             (
                 ["--auto-compaction-mode=revision", "--auto-compaction-retention=0x10"],
                 #"error parsing CompactionRetention: time: invalid duration "0x10""#
@@ -208,10 +219,13 @@ struct StartupChecksTests {
 
     @Test(
         "A flag for something that etclite does not do is accepted, with the reason in a warning",
-        arguments: ["unsafe-no-fsync", "enable-pprof", "enable-distributed-tracing", "enable-v2v3=/p", "pre-vote=false"])
+        arguments: [
+            "unsafe-no-fsync", "enable-pprof", "enable-distributed-tracing", "enable-v2v3=/p", "pre-vote=false",
+        ])
     func ignoredFlagCausesWarningWithReason(flag: String) {
         let outcome = LaunchResult(["--" + flag])
-        #expect(outcome.notices.contains { $0.hasPrefix("W | etcdmain: --\(flag.prefix { $0 != "=" }) has no effect: ") })
+        #expect(
+            outcome.notices.contains { $0.hasPrefix("W | etcdmain: --\(flag.prefix { $0 != "=" }) has no effect: ") })
     }
 
     @Test("Explicit default values cause no error or warning")
@@ -250,7 +264,9 @@ struct StartupChecksTests {
         #expect(LaunchResult(["--quota-backend-bytes=\(text)"]).configuration.replica.quotaBytes == 16_777_216)
     }
 
-    @Test("A version that is not three numbers is rejected", arguments: ["3.x.5.24", "3.5.24.", "+3.5.24", "3.5", "3..24"])
+    @Test(
+        "A version that is not three numbers is rejected",
+        arguments: ["3.x.5.24", "3.5.24.", "+3.5.24", "3.5", "3..24"])
     func malformedEtcdVersionIsRejected(text: String) {
         let expected = LaunchResult.verifying("--etcd-version must be like 3.7.1 (set to \"\(text)\")")
         #expect(LaunchResult(["--etcd-version=\(text)"]).lines.last == expected)
@@ -302,12 +318,14 @@ struct LegacyAddressTests {
 
     @Test("The largest allowed write fits into a peer frame and into a database row")
     func largestWriteFitsFrameAndRow() throws {
-        #expect(LaunchResult(["--max-request-body-bytes=267382584"]).configuration.httpLimits.maxBodyBytes == 267_382_584)
+        #expect(
+            LaunchResult(["--max-request-body-bytes=267382584"]).configuration.httpLimits.maxBodyBytes == 267_382_584)
         let limits = PeerLimits()
         let payload = EntryPayload(
             kind: .keys, value: [UInt8](repeating: 0, count: limits.maxEntryBytes - EntryPayload.empty.size))
         #expect(
-            PeerMessageCodec.maxSize(of: .forward(from: .none, to: .none, term: 1, number: 1, payloads: [payload])) <= limits
+            PeerMessageCodec.maxSize(of: .forward(from: .none, to: .none, term: 1, number: 1, payloads: [payload]))
+                <= limits
                 .maxFrameBytes - 8)
         // An event row holds two values. SQLite's default length limit is a compile-time option.
         #expect(2 * limits.maxEntryBytes < 1_000_000_000)

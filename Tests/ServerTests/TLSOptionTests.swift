@@ -42,7 +42,9 @@ struct TLSOptionTests {
     }
 
     @Test func everyCipherSuiteOfGoIsAcceptedAndWeakOnesAreNotOffered() {
-        let modern = LaunchResult(["--cipher-suites=TLS_AES_256_GCM_SHA384,TLS_RSA_WITH_RC4_128_SHA", "--tls-max-version="])
+        let modern = LaunchResult([
+            "--cipher-suites=TLS_AES_256_GCM_SHA384,TLS_RSA_WITH_RC4_128_SHA", "--tls-max-version=",
+        ])
         #expect(modern.code == nil && !modern.configuration.clientTLS.offersTLS12)
         #expect(modern.notices.contains { $0.contains("TLS_RSA_WITH_RC4_128_SHA is too weak") })
         let mixed = LaunchResult(["--cipher-suites=TLS_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305"])
@@ -68,7 +70,8 @@ struct TLSOptionTests {
 
     @Test("The addresses of etcd 0.4.6 use https when a certificate is set")
     func legacyAddressesUseHTTPSWithCertificate() {
-        let configuration = LaunchResult(["-addr=127.0.0.1:4001", "-peer-addr=127.0.0.1:7001"] + Self.pair).configuration
+        let configuration = LaunchResult(["-addr=127.0.0.1:4001", "-peer-addr=127.0.0.1:7001"] + Self.pair)
+            .configuration
         #expect(configuration.listenClientURLs.map(\.text) == ["https://127.0.0.1:4001"])
         #expect(configuration.advertiseClientURLs.map(\.text) == ["https://127.0.0.1:4001"])
         #expect(configuration.initialAdvertisePeerURLs.map(\.text) == ["https://127.0.0.1:7001"])
@@ -83,19 +86,22 @@ struct TLSOptionTests {
         #expect(outcome.notices.contains("W | embed: ignoring client auto TLS since certs given"))
         #expect(outcome.notices.contains("W | embed: ignoring peer auto TLS since certs given"))
         let mixed = [
-            "--listen-client-urls=https://127.0.0.1:1,http://localhost:2379", "--advertise-client-urls=https://127.0.0.1:1",
+            "--listen-client-urls=https://127.0.0.1:1,http://localhost:2379",
+            "--advertise-client-urls=https://127.0.0.1:1",
         ]
         let clear = LaunchResult(["--client-cert-auth"] + mixed + Self.pair)
         #expect(
             clear.notices.contains(
                 "W | embed: The scheme of client url http://localhost:2379 is HTTP while peer key/cert files are presented. Ignored key/cert files."
             ))
-        #expect(clear.notices.contains { $0.contains("is HTTP while client cert auth (--client-cert-auth) is enabled") })
+        #expect(
+            clear.notices.contains { $0.contains("is HTTP while client cert auth (--client-cert-auth) is enabled") })
         let split = LaunchResult(
             ["--client-cert-auth", "--listen-client-http-urls=http://127.0.0.1:9"] + Self.encrypted + Self.pair)
         #expect(split.notices.contains { $0.contains("http://127.0.0.1:9 is HTTP while client cert auth") })
         let restrictions = [
-            "--client-crl-file=/r", "--client-cert-allowed-hostname=h", "--peer-crl-file=/r", "--peer-cert-allowed-cn=n",
+            "--client-crl-file=/r", "--client-cert-allowed-hostname=h", "--peer-crl-file=/r",
+            "--peer-cert-allowed-cn=n",
         ]
         let restricted = LaunchResult(
             Self.encrypted + Self.pair + restrictions + ["--trusted-ca-file=/ca", "--peer-client-cert-auth"]
@@ -118,7 +124,8 @@ struct TLSOptionTests {
             #expect(!LaunchResult(flags(url)).notices.contains { $0.contains("without TLS") }, "\(url)")
         }
         for url in ["http://0.0.0.0:2", "http://10.0.0.1:2", "http://[::]:2"] {
-            #expect(LaunchResult(flags(url)).notices.contains { $0.contains("\(url) accepts peers without TLS") }, "\(url)")
+            #expect(
+                LaunchResult(flags(url)).notices.contains { $0.contains("\(url) accepts peers without TLS") }, "\(url)")
         }
     }
 }

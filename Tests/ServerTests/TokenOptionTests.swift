@@ -8,7 +8,8 @@ import Testing
 struct TokenOptionTests {
     @Test("JWT options set the signing method, key files and TTL")
     func jwtOptionsSetKeysAndTTL() {
-        let tokens = LaunchResult(["--auth-token=jwt,pub-key=/p,priv-key=/k,sign-method=RS256,ttl=1h30m"]).configuration.tokens
+        let tokens = LaunchResult(["--auth-token=jwt,pub-key=/p,priv-key=/k,sign-method=RS256,ttl=1h30m"]).configuration
+            .tokens
         #expect(
             tokens.method == "RS256" && tokens.publicKeyFile == "/p" && tokens.privateKeyFile == "/k"
                 && tokens.secondsToLive == 5400)
@@ -37,6 +38,8 @@ struct TokenOptionTests {
         arguments: ["JWT", "jwt", "jwt,sign-method=none", "jwt,sign-method", "jwt,ttl=1,ttl=2"])
     func invalidTokenOptionsAreRejected(text: String) {
         let outcome = LaunchResult(["--auth-token=\(text)"])
-        #expect(outcome.code == 1 && outcome.lines.last == LaunchResult.fatal("auth: invalid auth options"), "\(outcome.lines)")
+        #expect(
+            outcome.code == 1 && outcome.lines.last == LaunchResult.fatal("auth: invalid auth options"),
+            "\(outcome.lines)")
     }
 }

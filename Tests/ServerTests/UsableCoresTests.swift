@@ -28,6 +28,7 @@ struct UsableCoresTests {
 
     @Test(arguments: [("1", 1), ("3", 1), ("7", 1), ("f", 2), ("ffff", 8), ("ffffffff", 8)])
     func halfOfTheCoresServeConnections(mask: String, expected: Int) {
-        #expect(UsableCores { $0 == "/proc/self/status" ? "Cpus_allowed:\t\(mask)\n" : nil }.defaultIOThreads == expected)
+        #expect(
+            UsableCores { $0 == "/proc/self/status" ? "Cpus_allowed:\t\(mask)\n" : nil }.defaultIOThreads == expected)
     }
 }

@@ -26,7 +26,8 @@ struct V3DiscoveryOptionsTests {
         let expected = try #require(LaunchResult(Self.required + flags).configuration.discovery.v3)
         #expect(expected.dialTimeout == .seconds(3) && expected.user == "u" && expected.password == "p")
         #expect(
-            LaunchResult(["--config-file=f"], hostEnvironment: .memory(files: ["f": file])).configuration.discovery.v3 == expected
+            LaunchResult(["--config-file=f"], hostEnvironment: .memory(files: ["f": file])).configuration.discovery.v3
+                == expected
         )
         let misspelt = LaunchResult(
             ["--config-file=f"], hostEnvironment: .memory(files: ["f": file.replacing("cacert", with: "ca")]))

@@ -5,7 +5,9 @@ import Testing
 @Suite("Simulated clusters: history and archive")
 struct ArchiverSimulationTests {
     @Test func pruningBesideSeveralWritersBreaksNoRestoreWithinTheRetention() {
-        var missing: Set = ["archives pruned", "archives pruned by command", "restores beside pruning", "archives replayed"]
+        var missing: Set = [
+            "archives pruned", "archives pruned by command", "restores beside pruning", "archives replayed",
+        ]
         for seed in UInt64(1)...20 where Soak.isEnabled || seed <= 2 || !missing.isEmpty {
             var settings = SimulationSettings()
             settings.safetyPhase = 30_000_000

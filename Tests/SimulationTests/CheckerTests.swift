@@ -12,7 +12,8 @@ struct CheckerTests {
 
     private func entry(_ index: UInt64, _ term: UInt64, request: UInt64 = 0, value: String = "") -> LogEntry {
         LogEntry(
-            index: Index(index), term: Term(term), payload: EntryPayload(kind: .keys, value: Array(value.utf8), request: request))
+            index: Index(index), term: Term(term),
+            payload: EntryPayload(kind: .keys, value: Array(value.utf8), request: request))
     }
 
     @Test("Election safety: two leaders or two votes in one term")
@@ -49,7 +50,9 @@ struct CheckerTests {
         #expect(throws: Violation.self) { try checker.applied(entry(1, 2), hash: hash, by: two) }
         #expect(throws: Violation.self) { try checker.applied(entry(1, 1), hash: StateHash(), by: two) }
         try checker.installed(LogPosition(index: 1, term: 1), hash: hash, by: two)
-        #expect(throws: Violation.self) { try checker.installed(LogPosition(index: 1, term: 1), hash: StateHash(), by: two) }
+        #expect(throws: Violation.self) {
+            try checker.installed(LogPosition(index: 1, term: 1), hash: StateHash(), by: two)
+        }
         #expect(throws: Violation.self) { try checker.installed(LogPosition(index: 9, term: 1), hash: hash, by: two) }
     }
 

@@ -23,7 +23,8 @@ struct CheckpointKillTests {
                 command.value = [UInt8](repeating: 0x76, count: 500)
                 _ = try stateMachine.apply(
                     LogEntry(
-                        index: Index(index), term: 1, payload: CommandCodec.encode(command, time: 1, client: [], request: index)))
+                        index: Index(index), term: 1,
+                        payload: CommandCodec.encode(command, time: 1, client: [], request: index)))
             }
             try store.write(#require(stateMachine.freeze()))
             disk.crash("/sim/m", afterCalls: calls, seed: calls, keep: .unsynced)
@@ -35,7 +36,8 @@ struct CheckpointKillTests {
                 Self.path, maxV2Events: 1000, wal: WALFile.inspect(Self.path + "-wal", afterPowerLoss: false))
             #expect(next.state == store.state && next.durable == .origin)
             #expect(
-                size > 100_000 && FileOperations.size(Self.path + "-wal") == size, "a verification would have emptied the WAL")
+                size > 100_000 && FileOperations.size(Self.path + "-wal") == size,
+                "a verification would have emptied the WAL")
             #expect(try next.checkpointIfDue(force: true))
             #expect(next.durable == store.state.applied)
             try next.close()

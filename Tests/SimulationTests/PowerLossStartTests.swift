@@ -56,7 +56,9 @@ struct PowerLossStartTests {
             try log.startMarkingEnd()
             disk.crash("/sim/m", seed: 1, keep: .nothing)
             log.closeWithoutWriting()
-            withExtendedLifetime(disk) { #expect((try? LogFiles.readEndMarker(of: path))?.count == LogFiles.endMarkerBytes) }
+            withExtendedLifetime(disk) {
+                #expect((try? LogFiles.readEndMarker(of: path))?.count == LogFiles.endMarkerBytes)
+            }
         }
     }
 
@@ -72,7 +74,9 @@ struct PowerLossStartTests {
                     #expect(throws: StorageError.self) {
                         for round in 0..<100 {
                             try member.commit(transactions: 5)
-                            _ = try round % 2 == 0 ? member.store.checkpointIfDue(force: true) : member.store.truncateWAL()
+                            _ =
+                                try round % 2 == 0
+                                ? member.store.checkpointIfDue(force: true) : member.store.truncateWAL()
                             durable = member.store.durable.index
                         }
                     }
@@ -86,7 +90,9 @@ struct PowerLossStartTests {
     }
 
     /// Repeats `erase` with a power loss at each of its calls, until it gets to its end.
-    private func losePowerAtEachCall<Store>(prepare: () throws -> Store, erase: (Store) throws -> Void, check: () throws -> Void)
+    private func losePowerAtEachCall<Store>(
+        prepare: () throws -> Store, erase: (Store) throws -> Void, check: () throws -> Void
+    )
         throws
     {
         let seedsPerCall = UInt64(Soak.count(2, soak: 8))
@@ -98,7 +104,8 @@ struct PowerLossStartTests {
                 defer { extendLifetime(disk) }
                 do {
                     let store = try prepare()
-                    disk.crash("/sim/m", afterCalls: seed / seedsPerCall, seed: seed, keep: seed % 2 == 0 ? .any : .subset)
+                    disk.crash(
+                        "/sim/m", afterCalls: seed / seedsPerCall, seed: seed, keep: seed % 2 == 0 ? .any : .subset)
                     let result = Result { try erase(store) }
                     hasCrashed = disk.hasCrashed("/sim/m")
                     guard hasCrashed else { return try result.get() }

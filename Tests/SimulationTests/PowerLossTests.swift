@@ -24,7 +24,8 @@ struct PowerLossTests {
     func entriesSeenAtStartSurvivePowerLoss(seed: UInt64) throws {
         try FileSystem.$simulated.withValue(SimulatedDisk.files) {
             let disk = SimulatedDisk(seed: seed)
-            try LogStore.create(Self.path, identity: Identity(member: MemberID(1), cluster: ClusterID(2), origin: "test"))
+            try LogStore.create(
+                Self.path, identity: Identity(member: MemberID(1), cluster: ClusterID(2), origin: "test"))
             try FileOperations.synchronize("/sim/m")
             func append(_ store: LogStore) throws {
                 let payload = EntryPayload(kind: .keys, value: [UInt8](repeating: 0x76, count: 3000), request: 0)

@@ -7,7 +7,9 @@ import Testing
 struct SimulatedDiskTests {
     private let volume = "/sim/m"
 
-    private func write(_ text: String, to name: String) -> Bool { SimulatedDisk.files.append("/sim/m/\(name)", Array(text.utf8)) }
+    private func write(_ text: String, to name: String) -> Bool {
+        SimulatedDisk.files.append("/sim/m/\(name)", Array(text.utf8))
+    }
 
     private func text(_ name: String) -> String? {
         SimulatedDisk.files.read("/sim/m/\(name)", 0, 10_000).map { String(decoding: $0, as: UTF8.self) }
@@ -35,7 +37,8 @@ struct SimulatedDiskTests {
                 _ = SimulatedDisk.files.synchronize("/sim/m/a")
                 for part in ["1", "2", "3"] { _ = write(part, to: "a") }
                 disk.crash(volume, seed: seed)
-                ends.append((text("a") ?? "").split(separator: "\0", omittingEmptySubsequences: false).joined(separator: "_"))
+                ends.append(
+                    (text("a") ?? "").split(separator: "\0", omittingEmptySubsequences: false).joined(separator: "_"))
             }
             #expect(ends[0] == ends[1])
             found.insert(ends[0])
@@ -55,7 +58,8 @@ struct SimulatedDiskTests {
             disk.crash(volume, seed: seed)
             lengths.insert((text("a") ?? "").filter { $0 == "x" }.count)
         }
-        #expect(lengths.contains(0) && lengths.contains(2048) && lengths.count > 2 && lengths.allSatisfy { $0 % 512 == 0 })
+        #expect(
+            lengths.contains(0) && lengths.contains(2048) && lengths.count > 2 && lengths.allSatisfy { $0 % 512 == 0 })
     }
 
     @Test("A rename is atomic")
@@ -127,7 +131,8 @@ struct SimulatedDiskTests {
                 "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < \(rows)) INSERT INTO t SELECT randomblob(1500) FROM n"
             )
         }
-        let sum = "SELECT count(*) || hex(substr(group_concat(value, ''), -8)) FROM (SELECT value FROM t ORDER BY rowid)"
+        let sum =
+            "SELECT count(*) || hex(substr(group_concat(value, ''), -8)) FROM (SELECT value FROM t ORDER BY rowid)"
         try writer.execute("CREATE TABLE t(value BLOB)")
         try writer.checkpoint(.restart)
         for _ in 0..<5 {
@@ -152,7 +157,9 @@ struct SimulatedDiskTests {
         #expect(try file.text("PRAGMA integrity_check") == "ok")
     }
 
-    @Test("Paced commits to the state database are synced incrementally, even in a new file: at most about 1 MiB is unsynced")
+    @Test(
+        "Paced commits to the state database are synced incrementally, even in a new file: at most about 1 MiB is unsynced"
+    )
     func stateDatabaseSyncsIncrementally() throws {
         let disk = SimulatedDisk(seed: 1)
         let path = volume + "/test.db"

@@ -5,7 +5,8 @@ import Testing
 
 @Suite("Simulated clusters")
 struct SimulationTests {
-    /// Short runs, so that an unoptimized build completes several in a few seconds. `tools/simulate` runs the long ones.
+    /// Short runs, so that an unoptimized build completes several in a few seconds. `tools/simulate` runs the long
+    /// ones.
     private func settings(of seed: UInt64) -> SimulationSettings {
         var random = SimulatedRandom(seed: seed)
         var settings = SimulationSettings(drawnFrom: &random)

@@ -73,7 +73,9 @@ struct WatchAndLeaseCheckerTests {
         #expect(violated { try history.check(event(6, .delete), of: .root, next: 5) } == "v2 watch contents")
     }
 
-    @Test("A lease lasts for its TTL on the fastest clock from the sending of a keep-alive, whenever that is acknowledged")
+    @Test(
+        "A lease lasts for its TTL on the fastest clock from the sending of a keep-alive, whenever that is acknowledged"
+    )
     func earlyExpiryIsDetected() {
         func expire(at time: UInt64, isAcknowledgedFirst: Bool) -> String? {
             var leases = LeaseSafety(fastestClock: 1250)

@@ -11,7 +11,8 @@ struct WatchAndLeaseTests {
             "watch deliveries to a stalled client", "watches cancelled by a compaction", "watch progress responses",
             "watch progress notifications", "v2 watch events", "leases granted", "leases renewed",
             "leases renewed through a follower", "lease TTLs reported", "leases reported as gone", "leases abandoned",
-            "leases expired", "leases revoked", "leases ended with keys", "lease checkpoints", "writes of several entries",
+            "leases expired", "leases revoked", "leases ended with keys", "lease checkpoints",
+            "writes of several entries",
             "snapshots installed", "large deletions", "revisions delivered in pieces", "detached reads",
             "reads compared with the model",
         ]

@@ -10,7 +10,9 @@ import Testing
 struct CommitMarkerTests {
     /// A log whose entries have these terms.
     private func makeLog(_ path: String, terms: [Term]) throws -> LogStore {
-        let entries = zip(UInt64(1)..., terms).map { LogEntry(index: Index($0), term: $1, payload: EntryPayload(kind: .empty)) }
+        let entries = zip(UInt64(1)..., terms).map {
+            LogEntry(index: Index($0), term: $1, payload: EntryPayload(kind: .empty))
+        }
         try LogStore.create(path, identity: Logs.identity, hardState: HardState(term: 9), entries: entries)
         return try LogStore(path)
     }
@@ -25,7 +27,9 @@ struct CommitMarkerTests {
         var marker = try Data(contentsOf: URL(fileURLWithPath: directory.file("source.commit")))
         change(&marker)
         try marker.write(to: URL(fileURLWithPath: directory.file("log.commit")))
-        return try withExtendedLifetime((directory, log)) { CommitMarker.committedIndex(in: try LogContents(log.connection)) }
+        return try withExtendedLifetime((directory, log)) {
+            CommitMarker.committedIndex(in: try LogContents(log.connection))
+        }
     }
 
     @Test func provesNoEntryAfterItsOwn() throws { #expect(try provenIndex(terms: [1, 2, 2, 2]) == 3) }

@@ -24,7 +24,9 @@ enum Logs {
                 command, time: Int64(index) * 1_000_000_000, client: Array("1.2.3.4:5".utf8), request: index))
     }
 
-    static func entries(_ range: ClosedRange<UInt64>, term: Term = 1) -> [LogEntry] { range.map { entry($0, term: term) } }
+    static func entries(_ range: ClosedRange<UInt64>, term: Term = 1) -> [LogEntry] {
+        range.map { entry($0, term: term) }
+    }
 
     /// Creates a log without a preallocated WAL, so that copies are small.
     static func createSmall(_ path: String) throws {
@@ -144,7 +146,9 @@ final class StateFixture {
 }
 
 /// The rows of some tables as text; by default the v2, state and member rows of a state database.
-func dump(_ path: String, tables: [String] = ["nodes", "change_values", "event_only_values", "events", "state", "members"]) throws
+func dump(
+    _ path: String, tables: [String] = ["nodes", "change_values", "event_only_values", "events", "state", "members"]
+) throws
     -> [String]
 {
     let connection = try Connection(path, as: .reader)
@@ -152,14 +156,16 @@ func dump(_ path: String, tables: [String] = ["nodes", "change_values", "event_o
     for table in tables {
         let columns =
             try connection.text(
-                "SELECT group_concat('quote(\"' || name || '\")', ' || '','' || ') FROM pragma_table_info('\(table)')") ?? ""
+                "SELECT group_concat('quote(\"' || name || '\")', ' || '','' || ') FROM pragma_table_info('\(table)')")
+            ?? ""
         let rows = try connection.prepare("SELECT \(columns) FROM \(table) ORDER BY 1")
         while try rows.step() { lines.append("\(table): \(rows.text(0))") }
     }
     return lines
 }
 
-/// Generates random commands over few names, so that they collide: deep and hidden paths, directories, TTLs and conditions.
+/// Generates random commands over few names, so that they collide: deep and hidden paths, directories, TTLs and
+/// conditions.
 struct CommandSource {
     var generator: SeededGenerator
     /// The time of the next entry, in seconds.

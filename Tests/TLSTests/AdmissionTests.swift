@@ -114,7 +114,8 @@ struct AdmissionTests {
     func certificateOutsideValidityPeriodIsRejected() throws {
         let policy = try TLSPolicy(directory.settings)
         #expect(
-            try rejection(policy, authority.issue("late", days: -5 ... -1))?.hasPrefix("tls: certificate CN=late has expired")
+            try rejection(policy, authority.issue("late", days: -5 ... -1))?.hasPrefix(
+                "tls: certificate CN=late has expired")
                 == true)
         #expect(try rejection(policy, authority.issue("early", days: 1...5)) != nil)
     }

@@ -103,10 +103,13 @@ struct CertificateFileTests {
         try authority.issue("late", days: -5 ... -1).write(to: certificates.path, as: "leaf")
         let late = try TLSPolicy(certificates.settings).validityWarnings()
         #expect(
-            late.count == 1 && late[0].contains("leaf.pem: certificate CN=late has expired: it was valid until 20"), "\(late)")
+            late.count == 1 && late[0].contains("leaf.pem: certificate CN=late has expired: it was valid until 20"),
+            "\(late)")
         try authority.issue("early", days: 1...5).write(to: certificates.path, as: "leaf")
         let early = try TLSPolicy(certificates.settings).validityWarnings()
-        #expect(early.count == 1 && early[0].contains("certificate CN=early is not valid yet: it is valid from 20"), "\(early)")
+        #expect(
+            early.count == 1 && early[0].contains("certificate CN=early is not valid yet: it is valid from 20"),
+            "\(early)")
         try authority.issue("soon", days: -1...5).write(to: certificates.path, as: "leaf")
         let soon = try TLSPolicy(certificates.settings)
         #expect(soon.validityWarnings().isEmpty)
@@ -141,7 +144,8 @@ struct CertificateFileTests {
         #expect(policy.poll().failure?.contains("ca.pem") == true)
         // A forced reload reports the error again and reloads the valid files.
         let forced = policy.reload()
-        #expect(forced.failure?.contains("ca.pem") == true && forced.renewed?.contains("CN=machine2") == true, "\(forced)")
+        #expect(
+            forced.failure?.contains("ca.pem") == true && forced.renewed?.contains("CN=machine2") == true, "\(forced)")
         #expect(policy.metrics.renewals == 3 && policy.metrics.failures == 3)
     }
 
@@ -168,11 +172,13 @@ struct CertificateFileTests {
         try certificates.write(next.revocations([mallory]), "crl.pem")
         let first = policy.poll()
         #expect(
-            first.renewed?.contains("ca.pem") == true && first.renewed?.contains("crl.pem") == true && first.failure == nil,
+            first.renewed?.contains("ca.pem") == true && first.renewed?.contains("crl.pem") == true
+                && first.failure == nil,
             "\(first)")
         #expect(policy.metrics.caExpires != expires)
         let certificate = try #require(try NIOSSLCertificate.fromPEMBytes(Array(mallory.certificate.utf8)).first)
-        guard case .rejected(let reason) = policy.checkAdmission(certificate, from: nil), reason.contains("revoked") else {
+        guard case .rejected(let reason) = policy.checkAdmission(certificate, from: nil), reason.contains("revoked")
+        else {
             Issue.record("a revoked certificate was admitted")
             return
         }
@@ -184,7 +190,8 @@ struct CertificateFileTests {
         try authority.issue("machine1").write(to: certificates.path, as: "leaf")
         let third = policy.poll()
         #expect(
-            third.renewed?.contains("CN=machine1") == true && third.renewed?.contains("ca.pem") == false && third.failure == nil,
+            third.renewed?.contains("CN=machine1") == true && third.renewed?.contains("ca.pem") == false
+                && third.failure == nil,
             "\(third)")
         #expect(policy.poll().failure?.contains("ca.pem") == true)
     }

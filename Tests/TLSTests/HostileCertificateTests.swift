@@ -13,7 +13,9 @@ struct HostileCertificateTests {
         try ParsedCertificate(try #require(try NIOSSLCertificate.fromPEMBytes(Array(pem.utf8)).first), in: nil)
     }
 
-    private func der(_ tag: UInt8, _ content: some Collection<UInt8>) -> [UInt8] { [tag, UInt8(content.count)] + content }
+    private func der(_ tag: UInt8, _ content: some Collection<UInt8>) -> [UInt8] {
+        [tag, UInt8(content.count)] + content
+    }
 
     /// Decoding a directory name takes quadratic time. This one could not be decoded at all.
     @Test func directoryNamesAreNotDecoded() throws {
@@ -37,9 +39,11 @@ struct HostileCertificateTests {
     @Test(arguments: UInt64(1)...4)
     func mutatedChainNeverTrapsAndLosesItsSignature(seed: UInt64) throws {
         let root = try TestAuthority()
-        let intermediate = try TestAuthority("Intermediate", parent: root, excludedDomains: ["bad.test", ".other.test"])
+        let intermediate = try TestAuthority(
+            "Intermediate", parent: root, excludedDomains: ["bad.test", ".other.test"])
         let names =
-            der(0x81, "a@b.test".utf8) + der(0x82, "*.b.test".utf8) + der(0x86, "x://b.test:1/p".utf8) + der(0x87, [1, 2, 3, 4])
+            der(0x81, "a@b.test".utf8) + der(0x82, "*.b.test".utf8) + der(0x86, "x://b.test:1/p".utf8)
+            + der(0x87, [1, 2, 3, 4])
         let leaf = try intermediate.issue("x", printableName: "y", encodedNames: der(0x30, names))
         let chain = try [leaf.certificate, intermediate.certificate, root.certificate].map(parse)
         try rules.check(chain)
@@ -51,7 +55,9 @@ struct HostileCertificateTests {
             for _ in 0..<random.pick([1, 1, 2, 4]) {
                 let offset = Int.random(in: bytes.indices, using: &random)
                 let old = bytes[offset]
-                bytes[offset] = random.pick([old &+ 1, old &- 1, old ^ 0x80, 0, 0xff, UInt8.random(in: 0...255, using: &random)])
+                bytes[offset] = random.pick([
+                    old &+ 1, old &- 1, old ^ 0x80, 0, 0xff, UInt8.random(in: 0...255, using: &random),
+                ])
             }
             guard let mutated = try? ParsedCertificate(der: bytes) else { continue }
             parsed += 1

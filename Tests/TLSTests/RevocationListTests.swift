@@ -22,7 +22,8 @@ struct RevocationListTests {
     }
 
     private func info(_ pair: TestAuthority.Pair) throws -> CertificateInfo {
-        try CertificateInfo(try #require(try NIOSSLCertificate.fromPEMBytes(Array(pair.certificate.utf8)).first), in: nil)
+        try CertificateInfo(
+            try #require(try NIOSSLCertificate.fromPEMBytes(Array(pair.certificate.utf8)).first), in: nil)
     }
 
     @Test("CRLs of several CAs in one file each apply to their own issuer")
@@ -78,15 +79,17 @@ struct RevocationListTests {
                 var changed = der
                 changed[offset] ^= change
                 try changed.write(to: URL(fileURLWithPath: path))
-                // A changed issuer name makes it the CRL of an unknown CA, which is accepted unverified but does not cover this
-                // certificate.
+                // A changed issuer name makes it the CRL of an unknown CA, which is accepted unverified but does not
+                // cover this certificate.
                 let list = try? read()
                 #expect(list?.contains(certificate) != true, "\(offset)")
             }
         }
     }
 
-    @Test("A listed serial number rejects a client whichever CA issued it, but not a trust anchor that the client did not send")
+    @Test(
+        "A listed serial number rejects a client whichever CA issued it, but not a trust anchor that the client did not send"
+    )
     func serialOfAnotherIssuerRejectsOnlyPresentedCertificates() throws {
         let intermediate = try TestAuthority("Intermediate", parent: authority)
         let bad = try intermediate.issue("bad")

@@ -32,7 +32,8 @@ package final class TestAuthority: Sendable {
     ///   - maySign: False makes a certificate that is not a CA, whose key signs all the same.
     ///   - excludedDomains: Name constraints.
     package init(
-        _ name: String = "Test CA", days: ClosedRange<Double> = -0.05...30, parent: TestAuthority? = nil, maySign: Bool = true,
+        _ name: String = "Test CA", days: ClosedRange<Double> = -0.05...30, parent: TestAuthority? = nil,
+        maySign: Bool = true,
         excludedDomains: [String] = []
     ) throws {
         self.name = name
@@ -41,7 +42,8 @@ package final class TestAuthority: Sendable {
             OrganizationName("etclite tests")
             CommonName(name)
         }
-        let constraints: BasicConstraints = maySign ? .isCertificateAuthority(maxPathLength: nil) : .notCertificateAuthority
+        let constraints: BasicConstraints =
+            maySign ? .isCertificateAuthority(maxPathLength: nil) : .notCertificateAuthority
         let excluded = excludedDomains.map { GeneralName.dnsName($0) }
         let now = Date()
         let certificate = try Certificate(
@@ -70,8 +72,12 @@ package final class TestAuthority: Sendable {
         _ commonName: String, hosts: [String] = [], isForServers: Bool = true, isForClients: Bool = true,
         days: ClosedRange<Double> = -1...10, printableName: String? = nil, encodedNames: [UInt8]? = nil
     ) throws -> Pair {
-        var attributes = [RelativeDistinguishedName.Attribute(type: .RDNAttributeType.commonName, utf8String: commonName)]
-        if let printableName { attributes.append(try .init(type: .RDNAttributeType.commonName, printableString: printableName)) }
+        var attributes = [
+            RelativeDistinguishedName.Attribute(type: .RDNAttributeType.commonName, utf8String: commonName)
+        ]
+        if let printableName {
+            attributes.append(try .init(type: .RDNAttributeType.commonName, printableString: printableName))
+        }
         let holder = DistinguishedName([RelativeDistinguishedName(attributes)])
         let key = P256.Signing.PrivateKey()
         let serial = Certificate.SerialNumber()
@@ -82,7 +88,8 @@ package final class TestAuthority: Sendable {
         let usages: [ExtendedKeyUsage.Usage] = (isForServers ? [.serverAuth] : []) + (isForClients ? [.clientAuth] : [])
         let now = Date()
         let certificate = try Certificate(
-            version: .v3, serialNumber: serial, publicKey: .init(key.publicKey), notValidBefore: now + days.lowerBound * 86_400,
+            version: .v3, serialNumber: serial, publicKey: .init(key.publicKey),
+            notValidBefore: now + days.lowerBound * 86_400,
             notValidAfter: now + days.upperBound * 86_400, issuer: subject, subject: holder,
             signatureAlgorithm: .ecdsaWithSHA256,
             extensions: Certificate.Extensions {
@@ -91,7 +98,8 @@ package final class TestAuthority: Sendable {
                 try ExtendedKeyUsage(usages)
                 if !names.isEmpty { SubjectAlternativeNames(names) }
                 if let encodedNames {
-                    Certificate.Extension(oid: .X509ExtensionID.subjectAlternativeName, critical: false, value: encodedNames[...])
+                    Certificate.Extension(
+                        oid: .X509ExtensionID.subjectAlternativeName, critical: false, value: encodedNames[...])
                 }
             }, issuerPrivateKey: .init(self.key))
         return Pair(
@@ -103,7 +111,8 @@ package final class TestAuthority: Sendable {
     ///
     /// - Parameter printableIssuer: Replaces the issuer by a name of PrintableStrings, as Go encodes it.
     package func revocations(
-        _ pairs: [Pair], signedBy other: TestAuthority? = nil, printableIssuer: (organization: String?, commonName: String)? = nil
+        _ pairs: [Pair], signedBy other: TestAuthority? = nil,
+        printableIssuer: (organization: String?, commonName: String)? = nil
     ) throws -> String {
         var issuer = subject
         if let (organization, commonName) = printableIssuer {
@@ -120,7 +129,8 @@ package final class TestAuthority: Sendable {
             try coder.appendConstructedNode(identifier: .sequence) { try $0.serialize(algorithm) }
         }
         func time(_ date: Date) throws -> UTCTime {
-            let parts = Calendar(identifier: .gregorian).dateComponents(in: TimeZone(identifier: "UTC") ?? .current, from: date)
+            let parts = Calendar(identifier: .gregorian).dateComponents(
+                in: TimeZone(identifier: "UTC") ?? .current, from: date)
             return try UTCTime(
                 year: parts.year ?? 2026, month: parts.month ?? 1, day: parts.day ?? 1, hours: parts.hour ?? 0,
                 minutes: parts.minute ?? 0,

@@ -19,8 +19,11 @@ package enum Golden {
     /// The release that `tools/generate/golden` is adding.
     private static let newRelease = getenv("ETCLITE_NEW_GOLDEN").map { String(cString: $0) }
 
-    /// Returns the facts of the table `name` that a release has and `current` lacks. Records the table of a new release.
-    package static func brokenFacts(_ name: String, _ current: Table, in releases: [String] = releases) throws -> [String] {
+    /// Returns the facts of the table `name` that a release has and `current` lacks. Records the table of a new
+    /// release.
+    package static func brokenFacts(_ name: String, _ current: Table, in releases: [String] = releases) throws
+        -> [String]
+    {
         if let newRelease, releases.contains(newRelease), !Files.exists(path(name, newRelease)) {
             let lines = current.sorted { $0.key < $1.key }.flatMap { [$0.key] + $0.value.sorted().map { "  " + $0 } }
             try Files.write(lines.flatMap { ($0 + "\n").utf8 }, to: path(name, newRelease))
@@ -41,12 +44,18 @@ package enum Golden {
         var table = Table()
         var subject = ""
         for line in String(decoding: try Files.read(path(name, release)), as: UTF8.self).split(separator: "\n") {
-            if line.hasPrefix("  ") { table[subject, default: []].insert("\(line.dropFirst(2))") } else { subject = "\(line)" }
+            if line.hasPrefix("  ") {
+                table[subject, default: []].insert("\(line.dropFirst(2))")
+            } else {
+                subject = "\(line)"
+            }
         }
         return table
     }
 
-    package static func hex(_ bytes: [UInt8]) -> String { bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
+    package static func hex(_ bytes: [UInt8]) -> String {
+        bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+    }
 
     /// The numbers of all cases of a stored enumeration.
     package static func numbers<Kind: RawRepresentable<UInt8>>(of _: Kind.Type) -> Set<UInt8> {

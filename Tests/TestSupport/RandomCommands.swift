@@ -9,8 +9,11 @@ package struct RandomCommands {
     /// - Parameter valueBytes: The length of the longest value.
     package init(keys: Int = 12, valueBytes: Int = 3) {
         let names = ["a", "b", "a/", "a/b", "a/b/c", "a/c", "\0", "a\0", "b/a", "b/b", "c/", "zz"]
-        self.keys = (0..<max(1, keys)).map { Array(names[$0 % names.count].utf8) + ($0 < names.count ? [] : Array("\($0)".utf8)) }
-        values = [0, 1, 2, valueBytes / 2, valueBytes].map { Array(repeating: UInt8(ascii: "v"), count: $0) } + [[0xff]]
+        self.keys = (0..<max(1, keys)).map {
+            Array(names[$0 % names.count].utf8) + ($0 < names.count ? [] : Array("\($0)".utf8))
+        }
+        values =
+            [0, 1, 2, valueBytes / 2, valueBytes].map { Array(repeating: UInt8(ascii: "v"), count: $0) } + [[0xff]]
     }
 
     package func next(_ random: inout SeededGenerator, current: Int64, compacted: Int64) -> MVCCCommand {
@@ -19,7 +22,8 @@ package struct RandomCommands {
         case 2: return .revoke(leases: (0...random.below(3)).map { _ in lease(&random) }, isExpiry: random.chance(50))
         case 3:
             return .compact(
-                revision: Int64.random(in: compacted...max(compacted, min(current + 1, compacted + 60)), using: &random))
+                revision: Int64.random(in: compacted...max(compacted, min(current + 1, compacted + 60)), using: &random)
+            )
         case 4..<26: return .operation(.put(put(&random, key(&random))))
         case 26..<32: return .operation(.delete(delete(&random)))
         case 32: return .operation(.range(range(&random, current: current, compacted: compacted)))
@@ -39,7 +43,8 @@ package struct RandomCommands {
         request.keepsValue = random.chance(10)
         request.keepsLease = random.chance(10)
         if request.keepsValue { request.value = [] }
-        // Avoid requests with two possible errors: which one is reported depends on whether the put is in a transaction.
+        // Avoid requests with two possible errors: which one is reported depends on whether the put is in a
+        // transaction.
         if !request.keepsValue, !request.keepsLease, random.chance(25) { request.lease = lease(&random) }
         return request
     }
@@ -86,12 +91,13 @@ package struct RandomCommands {
             .value(random.pick(values)),
         ])
         return Compare(
-            random.chance(70) ? KeyRange(key(&random)) : keyRange(&random), random.pick([.equal, .greater, .less, .notEqual]),
+            random.chance(70) ? KeyRange(key(&random)) : keyRange(&random),
+            random.pick([.equal, .greater, .less, .notEqual]),
             subject)
     }
 
-    /// - Parameter written: The ranges written by other operations that may also execute. No key is written twice, except by an
-    ///   open-ended delete.
+    /// - Parameter written: The ranges written by other operations that may also execute. No key is written twice,
+    ///   except by an open-ended delete.
     private func txn(
         _ random: inout SeededGenerator, depth: Int, current: Int64, compacted: Int64, _ written: inout [KeyRange]
     ) -> Operation {
@@ -110,7 +116,9 @@ package struct RandomCommands {
                 case 4..<6:
                     let request = delete(&random)
                     if request.range.end != .open {
-                        if keys.contains(where: { key in request.range.contains(key) && inside.contains { $0.contains(key) } }) {
+                        if keys.contains(where: { key in
+                            request.range.contains(key) && inside.contains { $0.contains(key) }
+                        }) {
                             continue
                         }
                         inside.append(request.range)

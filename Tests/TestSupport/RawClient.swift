@@ -13,14 +13,17 @@ package final class RawClient {
 
     /// - Parameters:
     ///   - isIPv6: Connects to `::1`.
-    ///   - receiveBytes: The size of the socket's receive buffer; nil for the system default, which may grow to many megabytes.
+    ///   - receiveBytes: The size of the socket's receive buffer; nil for the system default, which may grow to many
+    ///     megabytes.
     package init(port: Int, seconds: Int = 10, isIPv6: Bool = false, receiveBytes: Int32? = nil) throws {
         // Close on exec, or child processes would keep the socket open.
         descriptor = socket(isIPv6 ? AF_INET6 : AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
         var limit = timeval(tv_sec: seconds, tv_usec: 0)
         setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
         setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
-        if var receiveBytes { setsockopt(descriptor, SOL_SOCKET, SO_RCVBUF, &receiveBytes, socklen_t(MemoryLayout<Int32>.size)) }
+        if var receiveBytes {
+            setsockopt(descriptor, SOL_SOCKET, SO_RCVBUF, &receiveBytes, socklen_t(MemoryLayout<Int32>.size))
+        }
         let result: Int32
         if isIPv6 {
             var address = sockaddr_in6()
@@ -115,7 +118,9 @@ package final class RawClient {
         var chunk = [UInt8](repeating: 0, count: 65536)
         let count = recv(descriptor, &chunk, chunk.count, 0)
         if count == 0 || count < 0 && errno == ECONNRESET { return false }
-        if count < 0 { throw RawClientError(text: "recv: errno \(errno) after \(String(decoding: received, as: UTF8.self))") }
+        if count < 0 {
+            throw RawClientError(text: "recv: errno \(errno) after \(String(decoding: received, as: UTF8.self))")
+        }
         received += chunk[..<count]
         return true
     }

@@ -4,8 +4,8 @@ import Glibc
 package final class TemporaryDirectory: Sendable {
     package let path: String
 
-    /// A tmpfs if one has room, because waiting for fsync would take most of the time of the storage tests. The soak run uses
-    /// the disk.
+    /// A tmpfs if one has room, because waiting for fsync would take most of the time of the storage tests. The soak
+    /// run uses the disk.
     private static let root: String = {
         let memory = "/dev/shm"
         var status = statvfs()
@@ -82,7 +82,9 @@ package enum Files {
     /// Sets the file's access and modification times.
     package static func setTime(of path: String, secondsSince1970 seconds: Int) throws {
         let time = timespec(tv_sec: seconds, tv_nsec: 0)
-        guard utimensat(AT_FDCWD, path, [time, time], 0) == 0 else { throw SystemCallError(call: "utimensat", code: errno) }
+        guard utimensat(AT_FDCWD, path, [time, time], 0) == 0 else {
+            throw SystemCallError(call: "utimensat", code: errno)
+        }
     }
 
     package static func size(_ path: String) -> Int {

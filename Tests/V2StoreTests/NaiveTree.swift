@@ -1,7 +1,7 @@
 import V2Store
 
-/// An independent model of the v2 store: a tree of objects that always walks from the root, and shares no code or shortcuts with
-/// `KeyTree`.
+/// An independent model of the v2 store: a tree of objects that always walks from the root, and shares no code or
+/// shortcuts with `KeyTree`.
 final class NaiveTree {
     final class Node {
         var value: [UInt8] = []

@@ -18,10 +18,13 @@ struct PathLimitsTests {
     @Test("Apply ignores the limits, because the result of a logged entry must not depend on them")
     func applyIgnoresLimits() {
         var tree = KeyTree(table: MemoryNodeTable(), index: 3)
-        guard case .success = tree.apply(Command(.set, deep(TreePath.maxSegments + 50)), at: 0, watched: WatchedPaths()) else {
+        guard case .success = tree.apply(Command(.set, deep(TreePath.maxSegments + 50)), at: 0, watched: WatchedPaths())
+        else {
             return #expect(Bool(false))
         }
-        guard case .success = tree.get(deep(TreePath.maxSegments + 50), recursive: false) else { return #expect(Bool(false)) }
+        guard case .success = tree.get(deep(TreePath.maxSegments + 50), recursive: false) else {
+            return #expect(Bool(false))
+        }
     }
 
     @Test("The limits for createInOrder include the generated name")
@@ -32,7 +35,8 @@ struct PathLimitsTests {
         #expect(!Command(.createInOrder, long(TreePath.maxBytes - 20)).isWithinLimits)
         #expect(Command(.set, deep(TreePath.maxSegments)).isWithinLimits)
         var tree = KeyTree(table: MemoryNodeTable(), index: 3)
-        guard case .success(let event) = tree.apply(Command(.createInOrder, .root), at: 0, watched: WatchedPaths()) else {
+        guard case .success(let event) = tree.apply(Command(.createInOrder, .root), at: 0, watched: WatchedPaths())
+        else {
             return #expect(Bool(false))
         }
         #expect(event.path.bytes.count == 21)

@@ -7,9 +7,12 @@ struct PathOrderTests {
     func pathOrderIsLexicographicByBytes() {
         var generator = SystemRandomNumberGenerator()
         for _ in 0..<4000 {
-            let common = (0..<Int.random(in: 0...20, using: &generator)).map { _ in UInt8.random(in: 0...255, using: &generator) }
+            let common = (0..<Int.random(in: 0...20, using: &generator)).map { _ in
+                UInt8.random(in: 0...255, using: &generator)
+            }
             let tails = (0..<2).map { _ in
-                (0..<Int.random(in: 0...9, using: &generator)).map { _ in UInt8.random(in: 126...129, using: &generator) }
+                (0..<Int.random(in: 0...9, using: &generator)).map { _ in UInt8.random(in: 126...129, using: &generator)
+                }
             }
             let left = TreePath(clean: common + tails[0])
             let right = TreePath(clean: common + tails[1])

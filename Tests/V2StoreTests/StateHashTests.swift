@@ -52,7 +52,7 @@ struct StateHashTests {
         vary {
             $0.created = 2
             $0.modified = 1
-         }
+        }
         vary { $0.expiration = nil }
         vary { $0.expiration = 0 }
         vary { $0.expiration = -3 }

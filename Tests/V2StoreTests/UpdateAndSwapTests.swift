@@ -87,7 +87,9 @@ struct CompareAndSwapTests {
         try fixture.set("/a", "two")
         let value = V2StoreError.Mismatch(given: bytes("one"), actual: bytes("two"))
         let index = V2StoreError.Mismatch<UInt64>(given: 7, actual: 1)
-        fixture.expectError(.compareFailed(value: value, index: nil), operation, "/a") { $0.previousValue = bytes("one") }
+        fixture.expectError(.compareFailed(value: value, index: nil), operation, "/a") {
+            $0.previousValue = bytes("one")
+        }
         fixture.expectError(.compareFailed(value: nil, index: index), operation, "/a") { $0.previousIndex = 7 }
         fixture.expectError(.compareFailed(value: value, index: index), operation, "/a") {
             $0.previousValue = bytes("one")

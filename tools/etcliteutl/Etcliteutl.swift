@@ -8,7 +8,8 @@ import StorageFiles
 /// Runs one etcliteutl command line. It stays on the main thread, where SIGPIPE is not blocked.
 ///
 /// - Parameter arguments: The command line without the program name.
-/// - Returns: The exit status: 0 on success, 1 if a problem was found or the operation was rejected, 2 for an I/O or usage error.
+/// - Returns: The exit status: 0 on success, 1 if a problem was found or the operation was rejected, 2 for an I/O or
+///   usage error.
 @MainActor package func runRecoveryTool(arguments: [String]) async -> Int32 {
     defer { ProgressPrinter.stop() }
     do {
@@ -43,7 +44,8 @@ import StorageFiles
 struct Etcliteutl: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "etcliteutl",
-        abstract: "Inspect, back up, restore and rebuild etclite data directories. Only prune and defrag modify their input.",
+        abstract:
+            "Inspect, back up, restore and rebuild etclite data directories. Only prune and defrag modify their input.",
         discussion: """
             A data directory can be inspected or backed up while a server is running on it.
             The commands of etcd's etcdutl also work, with its syntax and exit codes: snapshot status, snapshot restore, hashkv, \
@@ -52,8 +54,10 @@ struct Etcliteutl: ParsableCommand {
             """,
         version: "etcliteutl version: \(BuildVersion.etclite)\nGit SHA: \(BuildVersion.commit)",
         subcommands: [
-            StatusCommand.self, ListCommand.self, GetCommand.self, HistoryCommand.self, DiffCommand.self, UsageCommand.self,
-            LogCommand.self, UICommand.self, VerifyCommand.self, BackupCommand.self, RestoreCommand.self, ExportCommand.self,
+            StatusCommand.self, ListCommand.self, GetCommand.self, HistoryCommand.self, DiffCommand.self,
+            UsageCommand.self,
+            LogCommand.self, UICommand.self, VerifyCommand.self, BackupCommand.self, RestoreCommand.self,
+            ExportCommand.self,
             PruneCommand.self, ReplayCommand.self, SalvageCommand.self, CompactCommand.self, RecordCommand.self,
             CompletionCommand.self,
         ])

@@ -10,8 +10,8 @@ import StorageFiles
 enum StandardStreams {
     static let name = "-"
 
-    /// Runs `make` with the path of a new file, and sends that file to standard output. From now on, what the command prints goes
-    /// to standard error.
+    /// Runs `make` with the path of a new file, and sends that file to standard output. From now on, what the command
+    /// prints goes to standard error.
     ///
     /// - Returns: The result of `make`, and the number of bytes sent.
     static func send<Value>(_ make: (String) async throws -> Value) async throws -> (Value, bytes: Int) {
@@ -19,7 +19,9 @@ enum StandardStreams {
             throw ValidationError("a backup is not written to a terminal; redirect standard output, or name a file")
         }
         let output = dup(STDOUT_FILENO)
-        guard output >= 0, dup2(STDERR_FILENO, STDOUT_FILENO) >= 0 else { throw failure("cannot write to standard output") }
+        guard output >= 0, dup2(STDERR_FILENO, STDOUT_FILENO) >= 0 else {
+            throw failure("cannot write to standard output")
+        }
         defer { close(output) }
         let (value, file) = try await makeUnlinkedFile(make)
         defer { close(file) }
@@ -39,7 +41,9 @@ enum StandardStreams {
     /// Runs `body` with `source` or, if that is `-`, with a temporary copy of standard input.
     ///
     /// - Parameter directory: Where to put the copy; nil uses `TMPDIR`.
-    static func withInput<Value>(_ source: String, in directory: String?, _ body: (String) throws -> Value) throws -> Value {
+    static func withInput<Value>(_ source: String, in directory: String?, _ body: (String) throws -> Value) throws
+        -> Value
+    {
         guard source == name else { return try body(source) }
         guard isatty(STDIN_FILENO) == 0 else {
             throw ValidationError("a backup is not read from a terminal; redirect standard input, or name a file")

@@ -9,14 +9,17 @@ import FuzzTargets
 ///     fuzzer fuzz TARGET ARGUMENT...     passes the arguments to libFuzzer; needs the build of tools/fuzz
 @main
 enum Main {
-    /// libFuzzer starts this program again for `-merge`, with its own arguments only, so the target is also in the environment.
+    /// libFuzzer starts this program again for `-merge`, with its own arguments only, so the target is also in the
+    /// environment.
     private static let variable = "ETCLITE_FUZZ_TARGET"
 
     static func main() throws {
         let arguments = Array(CommandLine.arguments.dropFirst())
         if getenv(variable) != nil { fuzz(arguments) }
         if arguments == ["list"] { return print(FuzzTarget.all.map(\.name).joined(separator: "\n")) }
-        guard arguments.count >= 3, let target = FuzzTarget.all.first(where: { $0.name == arguments[1] }) else { usage() }
+        guard arguments.count >= 3, let target = FuzzTarget.all.first(where: { $0.name == arguments[1] }) else {
+            usage()
+        }
         switch arguments[0] {
         case "seeds":
             for (number, seed) in try target.seeds().enumerated() {

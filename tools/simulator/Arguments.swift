@@ -52,7 +52,8 @@ struct Arguments {
             case "--long": isLongOnly = true
             case "--verbose": isVerbose = true
             case "--plant":
-                guard let name = words.popFirst(), let bug = PlantedBug.allCases.first(where: { "\($0)" == name }) else {
+                guard let name = words.popFirst(), let bug = PlantedBug.allCases.first(where: { "\($0)" == name })
+                else {
                     return nil
                 }
                 settings = SimulationSettings(planting: bug)
@@ -72,10 +73,12 @@ struct Arguments {
                     hours = number
                 } else {
                     guard let number = UInt64(value) else { return nil }
-                    if word == "--seeds" { seeds = number } else {
+                    if word == "--seeds" {
+                        seeds = number
+                    } else {
                         first = number
                         isFirstGiven = true
-                     }
+                    }
                 }
             default: return nil
             }

@@ -17,7 +17,9 @@ struct Simulator {
         var report = Report()
         var failed: [UInt64] = []
         var seed = arguments.first
-        while UInt64(report.seeds) < arguments.seeds, report.hours < arguments.hours ?? .infinity, failed.count < maxFailures {
+        while UInt64(report.seeds) < arguments.seeds, report.hours < arguments.hours ?? .infinity,
+            failed.count < maxFailures
+        {
             while arguments.isLongOnly, !World.isLong(seed: seed) { seed += 1 }
             let trace: ((String) -> Void)? = arguments.isTraced ? { printLine($0) } : nil
             let outcome = World.run(
@@ -30,7 +32,9 @@ struct Simulator {
                         + "\(Int(elapsed)) s so far")
             }
             if let violation = outcome.violation {
-                printLine("seed \(seed) failed after \(Double(outcome.microseconds) / 1_000_000) simulated seconds: \(violation)")
+                printLine(
+                    "seed \(seed) failed after \(Double(outcome.microseconds) / 1_000_000) simulated seconds: \(violation)"
+                )
                 printLine("settings: \(outcome.settings)")
                 printLine("replay with: tools/simulate --seed \(seed)\(arguments.settingsOption) --trace")
                 failed.append(seed)

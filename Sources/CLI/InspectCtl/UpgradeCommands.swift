@@ -12,11 +12,13 @@ enum UpgradeCommands {
         action: .group([
             Command(
                 name: "finalize", usage: "Switches the cluster to the new format, after which there is no rollback",
-                description: "Every member must be connected and support the format. Needs the role root, and asks first.",
+                description:
+                    "Every member must be connected and support the format. Needs the role root, and asks first.",
                 examples: ["", "--user root --yes"],
                 flags: [Flag("yes", "y", kind: .bool, usage: "do not ask")], action: .v3(finalize)),
             Command(
-                name: "status", usage: "Shows the cluster's format and the release of each member", examples: ["", "-w json"],
+                name: "status", usage: "Shows the cluster's format and the release of each member",
+                examples: ["", "-w json"],
                 action: .v3(status)),
         ]))
 
@@ -38,14 +40,16 @@ enum UpgradeCommands {
         console.line(report.table)
         guard report.target > report.format else { return console.line(report.summary) }
         guard report.obstacles.isEmpty else { throw CommandError(lines: report.summary) }
-        let question = "Switch from format \(report.format) to \(report.target)? No member can be rolled back afterwards."
+        let question =
+            "Switch from format \(report.format) to \(report.target)? No member can be rolled back afterwards."
         guard invocation.flags.bool("yes") || console.confirms(question) else {
             throw CommandError(lines: "\nNothing was changed. To finalize, answer y or add --yes.")
         }
         var request = Inspect.Request()
         request.format = report.target
         let result: Inspect.UpgradeReport
-        do throws(Inspect.Failure) { result = try await client.call(Inspect.upgradePath, request, at: endpoint) } catch {
+        do throws(Inspect.Failure) { result = try await client.call(Inspect.upgradePath, request, at: endpoint) } catch
+        {
             throw CommandError(v3: error.message)
         }
         console.line("The upgrade is finalized: the cluster has format \(result.format).")
@@ -55,7 +59,9 @@ enum UpgradeCommands {
 extension Inspect.UpgradeReport {
     fileprivate var table: String {
         let rows = members.map { member -> [String] in
-            let cells = [member.id, member.name, member.release ?? "not connected", member.latestFormat.map { "\($0)" } ?? "-"]
+            let cells = [
+                member.id, member.name, member.release ?? "not connected", member.latestFormat.map { "\($0)" } ?? "-",
+            ]
             return cells.map { SafeText.printable($0) }
         }
         return ColumnLayout.text([["MEMBER", "NAME", "RELEASE", "LATEST FORMAT"]] + rows, isRightAligned: true)
@@ -63,9 +69,14 @@ extension Inspect.UpgradeReport {
 
     fileprivate var summary: String {
         let present = "The cluster has format \(format)."
-        guard target > format else { return "\(present) No connected member has a newer one, so there is nothing to finalize." }
-        guard !obstacles.isEmpty else { return "\(present) To switch to format \(target), run: etclitectl upgrade finalize" }
-        return "\(present) It cannot switch to format \(target) yet:" + obstacles.map { "\n  " + SafeText.printable($0) }.joined()
+        guard target > format else {
+            return "\(present) No connected member has a newer one, so there is nothing to finalize."
+        }
+        guard !obstacles.isEmpty else {
+            return "\(present) To switch to format \(target), run: etclitectl upgrade finalize"
+        }
+        return "\(present) It cannot switch to format \(target) yet:"
+            + obstacles.map { "\n  " + SafeText.printable($0) }.joined()
     }
 
     fileprivate var json: JSONValue {

@@ -1,8 +1,8 @@
 /// The fields of Kubernetes' built-in types.
 ///
-/// `table` is generated, and is text because Swift compiles large collection literals slowly. Each line has a type's name and
-/// its fields as `NUMBER:NAME:TYPE`. A name ends with `?` if an empty value is omitted, and is missing for an inline struct. A
-/// type begins with `*` for a pointer, `[` for a list and `{` for a map.
+/// `table` is generated, and is text because Swift compiles large collection literals slowly. Each line has a type's
+/// name and its fields as `NUMBER:NAME:TYPE`. A name ends with `?` if an empty value is omitted, and is missing for an
+/// inline struct. A type begins with `*` for a pointer, `[` for a list and `{` for a map.
 enum APITypes {
     struct Field: Sendable {
         let number: Int
@@ -36,7 +36,9 @@ enum APITypes {
         // The table has the first label of a group: `rbac/v1` for `rbac.authorization.k8s.io/v1`.
         var parts = apiVersion.split(separator: "/", maxSplits: 1)
         if parts.count == 2, parts[0].hasSuffix(".k8s.io") { parts[0] = parts[0].prefix { $0 != "." } }
-        return types[parts.joined(separator: "/") + "." + kind] ?? [parseField(Array("1:metadata:meta/v1.ObjectMeta".utf8)[...])]
+        return types[parts.joined(separator: "/") + "." + kind] ?? [
+            parseField(Array("1:metadata:meta/v1.ObjectMeta".utf8)[...])
+        ]
     }
 
     private static let types: [String: [Field]] = Dictionary(
@@ -45,7 +47,9 @@ enum APITypes {
             return (String(decoding: words[0], as: UTF8.self), words.dropFirst().map(parseField))
         })
 
-    private static let shapes: [UInt8?: Shape] = [UInt8(ascii: "*"): .pointer, UInt8(ascii: "["): .list, UInt8(ascii: "{"): .map]
+    private static let shapes: [UInt8?: Shape] = [
+        UInt8(ascii: "*"): .pointer, UInt8(ascii: "["): .list, UInt8(ascii: "{"): .map,
+    ]
     private static let scalars: [String: ValueType] = ["bool": .bool, "int": .int, "string": .string, "bytes": .bytes]
 
     private static func parseField(_ word: ArraySlice<UInt8>) -> Field {
@@ -54,7 +58,8 @@ enum APITypes {
         let shape = shapes[parts[2].first] ?? .plain
         let type = String(decoding: parts[2].dropFirst(shape == .plain ? 0 : 1), as: UTF8.self)
         return Field(
-            number: Int(String(decoding: parts[0], as: UTF8.self)) ?? 0, name: Array(parts[1].dropLast(omitsEmpty ? 1 : 0)),
+            number: Int(String(decoding: parts[0], as: UTF8.self)) ?? 0,
+            name: Array(parts[1].dropLast(omitsEmpty ? 1 : 0)),
             omitsEmpty: omitsEmpty, shape: shape,
             type: scalars[type] ?? Wrapper(rawValue: type).map(ValueType.wrapper) ?? .message(type))
     }

@@ -78,7 +78,8 @@ package struct FieldChange: Equatable, Sendable {
         zip(labels, values).map { label, value in (label, Side(actual: value, shown: value)) }
     }
 
-    /// Names the elements by a key that is unique in both lists. If there is none, or the order has changed, it uses positions.
+    /// Names the elements by a key that is unique in both lists. If there is none, or the order has changed, it uses
+    /// positions.
     private static func labels(_ before: [JSONValue], _ after: [JSONValue]) -> ([Label], [Label]) {
         for key in listKeys {
             func label(_ element: JSONValue) -> Label? {

@@ -1,6 +1,7 @@
 import GoCompat
 
-/// The place of a field in an object. It has no positions in lists, so it means the same field in every state of the object.
+/// The place of a field in an object. It has no positions in lists, so it means the same field in every state of the
+/// object.
 struct FieldPath: Hashable, Sendable {
     enum Step: Hashable {
         case member([UInt8])

@@ -1,6 +1,7 @@
 import GoCompat
 
-/// Construction of and access to decoded objects. Unlike the subscript, `member` matches names exactly, as Kubernetes does.
+/// Construction of and access to decoded objects. Unlike the subscript, `member` matches names exactly, as Kubernetes
+/// does.
 extension JSONValue {
     package typealias Member = (name: [UInt8], value: JSONValue)
 
@@ -14,7 +15,9 @@ extension JSONValue {
         for start in stride(from: 0, to: bytes.count, by: 3) {
             let group = bytes[start...].prefix(3)
             let bits = group.reduce(0) { $0 << 8 | Int($1) } << (8 * (3 - group.count))
-            for digit in 0..<4 { text.append(digit <= group.count ? alphabet[bits >> (18 - 6 * digit) & 63] : UInt8(ascii: "=")) }
+            for digit in 0..<4 {
+                text.append(digit <= group.count ? alphabet[bits >> (18 - 6 * digit) & 63] : UInt8(ascii: "="))
+            }
         }
         self = .string(text)
     }
@@ -51,7 +54,8 @@ extension JSONValue {
         return .object(members)
     }
 
-    /// The value with the members of all objects sorted by name. Of members with the same name the last remains, as in Go.
+    /// The value with the members of all objects sorted by name. Of members with the same name the last remains, as in
+    /// Go.
     var sortedByName: JSONValue {
         switch self {
         case .array(let elements): return .array(elements.map(\.sortedByName))

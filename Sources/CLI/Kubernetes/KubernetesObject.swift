@@ -43,7 +43,8 @@ package struct KubernetesObject: Sendable {
     /// Whether `tree` has placeholders for Secret data. They are not base64, so Kubernetes rejects such an object.
     package var hidesSecrets: Bool { revealed != nil }
 
-    /// Returns the fields that differ, except `resourceVersion`. A hidden value that changed is listed with its placeholders.
+    /// Returns the fields that differ, except `resourceVersion`. A hidden value that changed is listed with its
+    /// placeholders.
     package func changes(from old: KubernetesObject) -> [FieldChange] {
         var changes: [FieldChange] = []
         FieldChange.compare(old.side, side, into: &changes)
@@ -53,7 +54,8 @@ package struct KubernetesObject: Sendable {
     private var side: FieldChange.Side {
         func withoutVersion(_ tree: JSONValue) -> JSONValue {
             let metadata = tree.member("metadata")?.setting("resourceVersion", to: nil)
-            return .object(tree.members.map { ($0.name, $0.name.elementsEqual("metadata".utf8) ? metadata ?? .null : $0.value) })
+            return .object(
+                tree.members.map { ($0.name, $0.name.elementsEqual("metadata".utf8) ? metadata ?? .null : $0.value) })
         }
         return FieldChange.Side(actual: withoutVersion(revealed ?? tree), shown: withoutVersion(tree))
     }
@@ -65,7 +67,8 @@ package struct KubernetesObject: Sendable {
 
     /// The object without the fields that tie it to one incarnation, so that `kubectl apply` can create or update it.
     ///
-    /// - Parameter owners: The UIDs of the owners to keep. The garbage collector deletes an object whose owners are gone.
+    /// - Parameter owners: The UIDs of the owners to keep. The garbage collector deletes an object whose owners are
+    ///   gone.
     package func manifest(keepingOwners owners: Set<String> = []) -> JSONValue {
         let kept = (tree.member("metadata", "ownerReferences")?.elements ?? []).filter {
             owners.contains($0.member("uid")?.scalarText ?? "")
@@ -73,7 +76,9 @@ package struct KubernetesObject: Sendable {
         let fields = tree.member("metadata")?.setting("ownerReferences", to: kept.isEmpty ? nil : .array(kept))
         var paths = [["status"]] + Self.serverMetadata.map { ["metadata", $0] }
         // kube-apiserver derives these from the UID, and rejects a new Job that has others.
-        if metadata.apiVersion == "batch/v1", metadata.kind == "Job", tree.member("spec", "manualSelector") != .bool(true) {
+        if metadata.apiVersion == "batch/v1", metadata.kind == "Job",
+            tree.member("spec", "manualSelector") != .bool(true)
+        {
             paths.append(["spec", "selector"])
             for label in ["controller-uid", "batch.kubernetes.io/controller-uid"] {
                 paths += [["metadata", "labels", label], ["spec", "template", "metadata", "labels", label]]

@@ -49,7 +49,8 @@ struct ManagedFields {
     func writer(of changes: [FieldChange], after old: ManagedFields) -> Manager? {
         let updated = entries.filter { entry in
             guard let earlier = old.entries.first(where: { $0.manager == entry.manager }) else { return true }
-            return entry.time != earlier.time || entry.fields != earlier.fields && !Set(entry.claims).isSubset(of: earlier.claims)
+            return entry.time != earlier.time
+                || entry.fields != earlier.fields && !Set(entry.claims).isSubset(of: earlier.claims)
         }
         // The times are whole seconds, so a manager that writes its own fields again may leave its entry as it was.
         return updated.max { $0.time < $1.time }?.manager ?? owner(of: changes.filter { $0.new != nil })
@@ -86,7 +87,8 @@ struct ManagedFields {
             let isNamed =
                 switch step {
                 case .member(let member): name == Array("f:".utf8) + member
-                case .element: (try? JSONValue.parse(Array(name.dropFirst(2)))).flatMap { step.position(in: .array([$0])) } != nil
+                case .element:
+                    (try? JSONValue.parse(Array(name.dropFirst(2)))).flatMap { step.position(in: .array([$0])) } != nil
                 }
             return isNamed && covers(parts, steps.dropFirst())
         }
@@ -102,7 +104,8 @@ struct ManagedFields {
     private static func fields(_ paths: [ArraySlice<[UInt8]>]) -> JSONValue {
         guard paths.contains(where: { !$0.isEmpty }) else { return .object([]) }
         return .object(
-            Dictionary(grouping: paths) { $0.first ?? itself }.map { ($0.key, fields($0.value.map { $0.dropFirst() })) })
+            Dictionary(grouping: paths) { $0.first ?? itself }.map { ($0.key, fields($0.value.map { $0.dropFirst() })) }
+        )
     }
 }
 

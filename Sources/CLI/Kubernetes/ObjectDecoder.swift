@@ -68,7 +68,8 @@ struct ObjectDecoder {
             var members: [JSONValue.Member] = []
             for stored in values {
                 guard case .bytes(let bytes) = stored, let entry = ProtobufMessage(bytes),
-                    let value = decodeValue(entry.fields.last(where: { $0.number == 2 })?.value ?? .bytes([]), as: field.type)
+                    let value = decodeValue(
+                        entry.fields.last(where: { $0.number == 2 })?.value ?? .bytes([]), as: field.type)
                 else { return nil }
                 members.append((Array(entry.bytes(1) ?? []), value))
             }
@@ -82,7 +83,8 @@ struct ObjectDecoder {
         case (.int, .varint(let bits)): return JSONValue(Int64(bitPattern: bits))
         case (.string, .bytes(let bytes)): return .string(Array(bytes))
         case (.bytes, .bytes(let bytes)): return JSONValue(base64: Array(bytes))
-        case (.wrapper(let wrapper), .bytes(let bytes)): return ProtobufMessage(bytes).flatMap { Self.unwrap($0, as: wrapper) }
+        case (.wrapper(let wrapper), .bytes(let bytes)):
+            return ProtobufMessage(bytes).flatMap { Self.unwrap($0, as: wrapper) }
         case (.message(let name), .bytes(let bytes)):
             guard depth < Self.maxDepth, let message = ProtobufMessage(bytes) else { return nil }
             return decodeMessage(message, APITypes.fields(of: name))
@@ -94,10 +96,12 @@ struct ObjectDecoder {
         switch wrapper {
         case .time, .microTime:
             if message.fields.isEmpty { return .null }
-            let time = RFC3339(seconds: message.integer(1) ?? 0, nanoseconds: wrapper == .time ? 0 : message.integer(2) ?? 0)
+            let time = RFC3339(
+                seconds: message.integer(1) ?? 0, nanoseconds: wrapper == .time ? 0 : message.integer(2) ?? 0)
             return JSONValue(time.text(wrapper == .time ? .shortest : .microseconds))
         case .quantity: return JSONValue(message.fields.isEmpty ? "0" : message.text(1))
-        case .intOrString: return message.integer(1) == 1 ? JSONValue(message.text(3)) : JSONValue(message.integer(2) ?? 0)
+        case .intOrString:
+            return message.integer(1) == 1 ? JSONValue(message.text(3)) : JSONValue(message.integer(2) ?? 0)
         case .strings: return .array(message.repeated(1).map { .string(Array($0)) })
         case .json:
             guard let raw = message.bytes(1) else { return .null }
@@ -112,8 +116,11 @@ struct ObjectDecoder {
         case .fixed(let bytes): return JSONValue("0x" + Hex.encoded(bytes.reversed()))
         case .bytes(let bytes):
             let text = String(validating: bytes, as: UTF8.self)
-            // Many short strings are also well-formed messages, but nearly every message has a tag or a length below 0x20.
-            if text == nil || bytes.contains(where: { $0 < 0x20 }), depth < Self.maxDepth, let message = ProtobufMessage(bytes) {
+            // Many short strings are also well-formed messages, but nearly every message has a tag or a length below
+            // 0x20.
+            if text == nil || bytes.contains(where: { $0 < 0x20 }), depth < Self.maxDepth,
+                let message = ProtobufMessage(bytes)
+            {
                 return decodeMessage(message, [])
             }
             return JSONValue(text ?? "0x" + Hex.encoded(bytes))

@@ -13,7 +13,8 @@ package struct ObjectKey: Hashable, Sendable {
 
     /// The resources that are stored under another name.
     private static let directories = [
-        "nodes": "minions", "replicationcontrollers": "controllers", "ingresses": "ingress", "services": "services/specs",
+        "nodes": "minions", "replicationcontrollers": "controllers", "ingresses": "ingress",
+        "services": "services/specs",
         "endpoints": "services/endpoints",
     ]
     private static let resources = Dictionary(uniqueKeysWithValues: directories.map { ($0.value, $0.key) })
@@ -28,7 +29,9 @@ package struct ObjectKey: Hashable, Sendable {
     /// Returns nil if the key is outside the prefix or has another layout.
     package init?(_ key: [UInt8], prefix: String = defaultPrefix) {
         let root = Self.root(prefix)
-        guard key.starts(with: root), let path = String(validating: key[root.count...], as: UTF8.self) else { return nil }
+        guard key.starts(with: root), let path = String(validating: key[root.count...], as: UTF8.self) else {
+            return nil
+        }
         var parts = path.utf8.split(separator: UInt8(ascii: "/"), maxSplits: 4, omittingEmptySubsequences: false)
             .map { String(decoding: $0, as: UTF8.self) }[...]
         guard parts.count >= 2, !parts.contains("") else { return nil }

@@ -49,10 +49,13 @@ package struct ObjectMetadata: Equatable, Sendable {
         deletionTimestamp = message.message(9)?.integer(1).map { RFC3339(seconds: $0).text() }
         for case (let number, .bytes(let bytes)) in message.fields {
             if number == 13, let owner = ProtobufMessage(bytes) {
-                owners.append(Owner(apiVersion: owner.text(5), kind: owner.text(1), name: owner.text(3), uid: owner.text(4)))
+                owners.append(
+                    Owner(apiVersion: owner.text(5), kind: owner.text(1), name: owner.text(3), uid: owner.text(4)))
             } else if number == 11, let entry = ProtobufMessage(bytes) {
                 labels[entry.text(1)] = entry.text(2)
-            } else if number == 12, let entry = ProtobufMessage(bytes), entry.bytes(2)?.count ?? 0 <= Self.maxAnnotationBytes {
+            } else if number == 12, let entry = ProtobufMessage(bytes),
+                entry.bytes(2)?.count ?? 0 <= Self.maxAnnotationBytes
+            {
                 annotations[entry.text(1)] = entry.text(2)
             } else if number == 14 {
                 finalizers.append(String(decoding: bytes, as: UTF8.self))
@@ -136,7 +139,9 @@ extension JSONReader {
         }
     }
 
-    fileprivate mutating func readElements<Element>(_ readElement: (inout JSONReader) throws -> Element) throws -> [Element] {
+    fileprivate mutating func readElements<Element>(_ readElement: (inout JSONReader) throws -> Element) throws
+        -> [Element]
+    {
         guard consume("[") else {
             try skipValue()
             return []

@@ -1,5 +1,5 @@
-/// An object as kubectl's arguments name it: `KIND NAME` or `KIND/NAME`. The kind is singular, plural or a short name, and may
-/// end in its API group.
+/// An object as kubectl's arguments name it: `KIND NAME` or `KIND/NAME`. The kind is singular, plural or a short name,
+/// and may end in its API group.
 package struct ObjectName: Sendable {
     /// The built-in resources by their plural, each followed by its short name.
     private static let namespaced = """
@@ -58,12 +58,14 @@ package struct ObjectName: Sendable {
             group.isEmpty || group == defined
         else { return nil }
         let spellings =
-            ["plural", "singular", "kind"].compactMap { names.member($0) } + (names.member("shortNames")?.elements ?? [])
+            ["plural", "singular", "kind"].compactMap { names.member($0) }
+            + (names.member("shortNames")?.elements ?? [])
         guard spellings.contains(where: { $0.scalarText?.lowercased() == kind }) else { return nil }
         return key(group: defined, resource: plural, isNamespaced: spec.member("scope")?.scalarText != "Cluster")
     }
 
-    /// For a kind whose definition is unknown: the kind must be the plural, and a namespace must be given if the object has one.
+    /// For a kind whose definition is unknown: the kind must be the plural, and a namespace must be given if the object
+    /// has one.
     package var literalKey: ObjectKey { ObjectKey(group: group, resource: kind, namespace: namespace, name: name) }
 
     private func key(group: String, resource: String, isNamespaced: Bool) -> ObjectKey {

@@ -32,7 +32,11 @@ struct ProtobufMessage {
     }
 
     func integer(_ number: Int) -> Int64? {
-        if case .varint(let bits) = fields.last(where: { $0.number == number })?.value { Int64(bitPattern: bits) } else { nil }
+        if case .varint(let bits) = fields.last(where: { $0.number == number })?.value {
+            Int64(bitPattern: bits)
+        } else {
+            nil
+        }
     }
 
     func message(_ number: Int) -> ProtobufMessage? { bytes(number).flatMap(ProtobufMessage.init) }

@@ -20,7 +20,8 @@ enum SecretRedaction {
         }
     }
 
-    /// `kubectl apply` copies the whole object into an annotation as JSON. Other tools store a compressed copy, or a token.
+    /// `kubectl apply` copies the whole object into an annotation as JSON. Other tools store a compressed copy, or a
+    /// token.
     private static func redactMetadata(_ name: String, _ value: JSONValue) -> JSONValue {
         guard name == "annotations" else { return Int(name) == nil ? value : placeholder }
         return mapMembers(of: value) { name, text in harmlessAnnotations.contains(name) ? text : placeholder }

@@ -8,7 +8,8 @@ enum ServedForm {
         case ("apiextensions.k8s.io/v1beta1", _): CRDConversion.convertToV1(tree, storedBytes: storedBytes)
         // These are stored as beta to allow a downgrade. Only `v1` is served by default, and it has the same fields.
         case ("resource.k8s.io/v1beta2", _): tree.setting("apiVersion", to: JSONValue("resource.k8s.io/v1"))
-        case ("storage.k8s.io/v1beta1", "VolumeAttributesClass"): tree.setting("apiVersion", to: JSONValue("storage.k8s.io/v1"))
+        case ("storage.k8s.io/v1beta1", "VolumeAttributesClass"):
+            tree.setting("apiVersion", to: JSONValue("storage.k8s.io/v1"))
         case ("apps/v1", "StatefulSet"): addClaimTypes(to: tree)
         // A new claim is stored without a status.
         case ("v1", "PersistentVolumeClaim") where tree.member("status", "phase") == nil:
@@ -18,7 +19,9 @@ enum ServedForm {
     }
 
     private static func addClaimTypes(to statefulSet: JSONValue) -> JSONValue {
-        guard let spec = statefulSet.member("spec"), let claims = spec.member("volumeClaimTemplates") else { return statefulSet }
+        guard let spec = statefulSet.member("spec"), let claims = spec.member("volumeClaimTemplates") else {
+            return statefulSet
+        }
         let typed = claims.elements.map {
             $0.setting("apiVersion", to: JSONValue("v1")).setting("kind", to: JSONValue("PersistentVolumeClaim"))
         }
@@ -26,11 +29,13 @@ enum ServedForm {
     }
 }
 
-/// Converts a CustomResourceDefinition from `v1beta1`, which kube-apiserver still stores, to `v1`, the only version it serves.
+/// Converts a CustomResourceDefinition from `v1beta1`, which kube-apiserver still stores, to `v1`, the only version it
+/// serves.
 enum CRDConversion {
     /// The fields that `v1beta1` has only once if they are equal in all versions, with their names in a version.
     private static let sharedFields = [
-        ("validation", "schema"), ("subresources", "subresources"), ("additionalPrinterColumns", "additionalPrinterColumns"),
+        ("validation", "schema"), ("subresources", "subresources"),
+        ("additionalPrinterColumns", "additionalPrinterColumns"),
         ("selectableFields", "selectableFields"),
     ]
     /// Bounds the result, in which each version has a copy of the shared fields.
@@ -47,7 +52,9 @@ enum CRDConversion {
         }
         spec = spec.setting("version", to: nil).setting("versions", to: .array(versions.map(convertColumns)))
             .setting("conversion", to: spec.member("conversion").map(convertWebhook))
-        if spec.member("preserveUnknownFields") == .bool(false) { spec = spec.setting("preserveUnknownFields", to: nil) }
+        if spec.member("preserveUnknownFields") == .bool(false) {
+            spec = spec.setting("preserveUnknownFields", to: nil)
+        }
         return tree.setting("apiVersion", to: JSONValue("apiextensions.k8s.io/v1")).setting("spec", to: spec)
     }
 

@@ -6,7 +6,8 @@ extension ChangeFilter {
         let name: String
 
         package var description: String {
-            "\(GoFormat.quoted(name)) is not an action; use one of " + ChangeAction.allCases.map(\.name).joined(separator: ", ")
+            "\(GoFormat.quoted(name)) is not an action; use one of "
+                + ChangeAction.allCases.map(\.name).joined(separator: ", ")
         }
     }
 

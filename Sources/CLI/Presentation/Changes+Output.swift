@@ -77,21 +77,26 @@ extension KeyChange {
     var headingJSON: JSONValue {
         [
             "api": space.name, "index": index, "revision": revision, "time": TimeText.json(time),
-            "user": user.map(JSONBytes.init), "client": JSONValue.string(client), "action": action.name, "key": JSONBytes(key),
+            "user": user.map(JSONBytes.init), "client": JSONValue.string(client), "action": action.name,
+            "key": JSONBytes(key),
         ]
     }
 }
 
 extension KeyDifference {
     /// `added`, `deleted`, `changed` or `unchanged`.
-    package var kind: String { isUnchanged ? "unchanged" : before == nil ? "added" : after == nil ? "deleted" : "changed" }
+    package var kind: String {
+        isUnchanged ? "unchanged" : before == nil ? "added" : after == nil ? "deleted" : "changed"
+    }
 
     /// One line with the kind, key and values. A diff follows if a value is long.
     package var text: String {
-        Transition(from: before, to: after).text(heading: ColumnLayout.padded(kind, to: 7) + "  " + KeyFormat.format(key))
+        Transition(from: before, to: after).text(
+            heading: ColumnLayout.padded(kind, to: 7) + "  " + KeyFormat.format(key))
     }
 
-    /// The fields of the key's last change, with `change` for the kind and the state before its first change as `before`.
+    /// The fields of the key's last change, with `change` for the kind and the state before its first change as
+    /// `before`.
     package var json: JSONValue { (["change": kind] as JSONValue).adding(last.json(before: before)) }
 }
 

@@ -12,11 +12,14 @@ struct DisplayLines {
     mutating func add(_ line: String, depth: Int = 0) {
         guard !isTruncated else { return }
         isTruncated = lines.count == maxLines
-        lines.append(isTruncated ? "… (the rest of the value is not shown)" : String(repeating: "  ", count: depth) + line)
+        lines.append(
+            isTruncated ? "… (the rest of the value is not shown)" : String(repeating: "  ", count: depth) + line)
     }
 
     /// Adds text line by line. A final newline adds no line.
-    mutating func add(text: ArraySlice<UInt8>, depth: Int = 0, escape: (ArraySlice<UInt8>) -> String = { SafeText.escaped($0) }) {
+    mutating func add(
+        text: ArraySlice<UInt8>, depth: Int = 0, escape: (ArraySlice<UInt8>) -> String = { SafeText.escaped($0) }
+    ) {
         var rest = text
         while !rest.isEmpty, !isTruncated {
             let line = rest.prefix { $0 != UInt8(ascii: "\n") }

@@ -20,10 +20,13 @@ extension EditedObject {
     /// Edits that cancel out have no entry.
     fileprivate func entries(in log: EditLog, left: String?) -> [EditLog.Entry] {
         var entries: [EditLog.Entry] = []
-        func add(_ kind: String, _ change: KeyChange, _ suffix: String = "", details: [String] = [], json: JSONValue = [:]) {
+        func add(
+            _ kind: String, _ change: KeyChange, _ suffix: String = "", details: [String] = [], json: JSONValue = [:]
+        ) {
             let heading = "\(change.timeText)  index \(change.index)  \(kind)  \(key.argumentText)\(suffix)"
             let common: JSONValue = ["change": kind, "index": change.index, "time": TimeText.json(change.time)]
-            entries.append((change.index, [heading] + details.map { "    " + $0 }, key.json.adding(common).adding(json)))
+            entries.append(
+                (change.index, [heading] + details.map { "    " + $0 }, key.json.adding(common).adding(json)))
         }
         if let (change, manager) = creation {
             add(
@@ -41,7 +44,10 @@ extension EditedObject {
         let rollback = log.rollback(of: edit)
         add(
             "changed", firstEdit, details: edit.lines(isReversed: false) + note,
-            json: ["fields": edit.fields, "rollback": rollback?.words.commandText, "warning": rollback?.warning, "left": left])
+            json: [
+                "fields": edit.fields, "rollback": rollback?.words.commandText, "warning": rollback?.warning,
+                "left": left,
+            ])
         return entries
     }
 
@@ -71,7 +77,8 @@ extension ObjectEdit {
 }
 
 extension HelmRollback {
-    package static let conflictNote = "If Helm 4 reports a conflict with a later write, add --force-conflicts to overwrite that."
+    package static let conflictNote =
+        "If Helm 4 reports a conflict with a later write, add --force-conflicts to overwrite that."
 
     package var warning: String? {
         guard isInOtherNamespace else { return nil }
@@ -81,7 +88,9 @@ extension HelmRollback {
 }
 
 extension ObjectEdit.Field: JSONConvertible {
-    package var json: JSONValue { ["path": change.path, "before": change.old, "after": change.new, "managers": managers] }
+    package var json: JSONValue {
+        ["path": change.path, "before": change.old, "after": change.new, "managers": managers]
+    }
 }
 
 extension ObjectEdit.Conflict {
@@ -105,8 +114,10 @@ extension [StalePod] {
             let heading =
                 switch reason {
                 case .readAtStart: "These Pods need a restart, because they may have started with the bad values:"
-                case .mounted: "These Pods get the files from the kubelet, and need a restart unless they read them again:"
-                case .template: "These Pods have the bad template, and need a restart unless their controller replaces them:"
+                case .mounted:
+                    "These Pods get the files from the kubelet, and need a restart unless they read them again:"
+                case .template:
+                    "These Pods have the bad template, and need a restart unless their controller replaces them:"
                 }
             let names = filter { $0.reason == reason }.map { "  " + $0.key.argumentText }
             return names.isEmpty ? [] : [heading] + names

@@ -28,7 +28,8 @@ extension Array: JSONConvertible where Element: JSONConvertible {
     package var json: JSONValue { .array(map { $0.json }) }
 }
 
-/// A byte string as text. If it is not valid UTF-8, its member `NAME` is followed by `NAMEBase64`, so that nothing is lost.
+/// A byte string as text. If it is not valid UTF-8, its member `NAME` is followed by `NAMEBase64`, so that nothing is
+/// lost.
 package struct JSONBytes: JSONConvertible {
     fileprivate let bytes: [UInt8]
 
@@ -69,11 +70,13 @@ extension JSONValue: JSONConvertible, ExpressibleByDictionaryLiteral {
         case .number(let digits): String(decoding: digits, as: UTF8.self)
         case .string(let bytes): Self.quoted(bytes)
         case .array(let values): "[" + values.map(\.line).joined(separator: ",") + "]"
-        case .object(let members): "{" + members.map { Self.quoted($0.name) + ":" + $0.value.line }.joined(separator: ",") + "}"
+        case .object(let members):
+            "{" + members.map { Self.quoted($0.name) + ":" + $0.value.line }.joined(separator: ",") + "}"
         }
     }
 
-    /// The whole value as YAML that is safe for a terminal. Print it with a final newline, which may be part of the last string.
+    /// The whole value as YAML that is safe for a terminal. Print it with a final newline, which may be part of the
+    /// last string.
     package var yaml: String {
         var output = DisplayLines(maxLines: .max)
         YAMLWriter.write(self, to: &output)

@@ -2,8 +2,8 @@ import GoCompat
 import History
 import MVCC
 
-/// Formats and parses v3 keys, which are arbitrary bytes. Printable keys appear as text and all others as `X'00FF'`, as in the
-/// `v3_keys` view.
+/// Formats and parses v3 keys, which are arbitrary bytes. Printable keys appear as text and all others as `X'00FF'`, as
+/// in the `v3_keys` view.
 package enum KeyFormat {
     /// Returns a single line that `parse` converts back to the same bytes.
     package static func format(_ key: [UInt8]) -> String {
@@ -25,7 +25,9 @@ package enum KeyFormat {
     }
 
     private static func unquoted(_ text: [UInt8]) -> [UInt8]? {
-        guard text.starts(with: "X'".utf8), text.last == UInt8(ascii: "'"), !text.count.isMultiple(of: 2) else { return nil }
+        guard text.starts(with: "X'".utf8), text.last == UInt8(ascii: "'"), !text.count.isMultiple(of: 2) else {
+            return nil
+        }
         return Hex.decoded(text.dropFirst(2).dropLast())
     }
 }
@@ -42,7 +44,9 @@ package struct KeyArgument {
 
     /// In v2, `foo`, `/foo` and `/foo/` are the same key, and a prefix selects a node and its descendants.
     package func keys(in space: KeySpace) -> KeySelection {
-        guard space == .v2 else { return isPrefix ? KeySelection(.v3, prefix: bytes) : KeySelection(.v3, KeyRange(bytes)) }
+        guard space == .v2 else {
+            return isPrefix ? KeySelection(.v3, prefix: bytes) : KeySelection(.v3, KeyRange(bytes))
+        }
         let cleaned = GoText.cleaned(path: bytes)
         let path = cleaned.last == UInt8(ascii: "/") ? Array(cleaned.dropLast()) : cleaned
         return isPrefix ? KeySelection(subtree: path) : KeySelection(.v2, KeyRange(path))

@@ -52,13 +52,16 @@ extension FieldChange {
 
 /// The output of `kube history`. It never has the stored bytes, which may be a Secret's.
 extension KeyChange {
-    /// The heading, the field manager, and a line for each changed field. Nil if only a status that is not shown has changed.
+    /// The heading, the field manager, and a line for each changed field. Nil if only a status that is not shown has
+    /// changed.
     package func objectText(_ options: KubernetesObject.Options, showsStatus: Bool) -> String? {
         guard let details = objectDetails(options, showsStatus: showsStatus) else { return nil }
-        return ([heading + (manager.map { "  by " + SafeText.escaped($0.utf8) } ?? "")] + details).joined(separator: "\n    ")
+        return ([heading + (manager.map { "  by " + SafeText.escaped($0.utf8) } ?? "")] + details).joined(
+            separator: "\n    ")
     }
 
-    /// `before` and `after` are the decoded objects: null for none, and a string with the reason for one that cannot be read.
+    /// `before` and `after` are the decoded objects: null for none, and a string with the reason for one that cannot be
+    /// read.
     package func objectJSON(_ options: KubernetesObject.Options) -> JSONValue {
         func json(_ state: KeyState?) -> JSONValue {
             guard let state else { return .null }
@@ -71,7 +74,8 @@ extension KeyChange {
     private var manager: String? { KubernetesObject.manager(from: before?.value, to: after?.value) }
 
     private var unreadableReason: String {
-        [before, after].contains { StoredValue.isEncrypted($0?.value ?? []) } ? "encrypted at rest" : "cannot be decoded"
+        [before, after].contains { StoredValue.isEncrypted($0?.value ?? []) }
+            ? "encrypted at rest" : "cannot be decoded"
     }
 
     private func objectDetails(_ options: KubernetesObject.Options, showsStatus: Bool) -> [String]? {

@@ -1,4 +1,5 @@
-/// Compares two texts by line, with bounded work. The result is always correct, but not minimal for very different texts.
+/// Compares two texts by line, with bounded work. The result is always correct, but not minimal for very different
+/// texts.
 package enum LineDiff {
     private typealias Edit = (mark: Character, text: String)
 

@@ -13,7 +13,8 @@ package struct MomentSyntaxError: Error, Equatable, CustomStringConvertible {
         let minutes = offset.magnitude / 60
         let zone = "\(offset < 0 ? "-" : "+")\(twoDigits(minutes / 60)):\(twoDigits(minutes % 60))"
         let utc = RFC3339(nanoseconds: time).text()
-        description = "that time has no zone; use \(utc) for UTC, or \(utc.dropLast())\(zone) for this machine's local time"
+        description =
+            "that time has no zone; use \(utc) for UTC, or \(utc.dropLast())\(zone) for this machine's local time"
     }
 }
 
@@ -36,7 +37,8 @@ extension Moment {
             return
         }
         guard let time = RFC3339.nanoseconds(parsingWithoutZone: trimmed) else { throw MomentSyntaxError(text) }
-        // Without a zone, the text log has the local time, and SQLite has UTC. A wrong guess would revert hours too much.
+        // Without a zone, the text log has the local time, and SQLite has UTC. A wrong guess would revert hours too
+        // much.
         let offset = localOffset(time)
         guard offset == 0 else { throw MomentSyntaxError(withoutZone: time, offset: offset) }
         self = .time(time)
@@ -51,7 +53,8 @@ extension Moment {
         }
     }
 
-    /// For the preview of a flag that resolved to `position`: a line if it is a plain number, and `@` would change its meaning.
+    /// For the preview of a flag that resolved to `position`: a line if it is a plain number, and `@` would change its
+    /// meaning.
     package func indexNote(at position: HistoryPosition, in space: KeySpace, flag: String = "--to") -> String? {
         let revision = position.revision(of: space)
         guard case .index(let index) = self, index != revision else { return nil }
@@ -68,7 +71,9 @@ extension Moment {
         if isRevision { return Int64(number).map(Moment.revision) }
         if let index = UInt64(text) { return .index(index) }
         if let time = RFC3339.nanoseconds(parsing: text) { return .time(time) }
-        if text.hasSuffix(" UTC") { return RFC3339.nanoseconds(parsingWithoutZone: String(text.dropLast(4))).map(Moment.time) }
+        if text.hasSuffix(" UTC") {
+            return RFC3339.nanoseconds(parsingWithoutZone: String(text.dropLast(4))).map(Moment.time)
+        }
         let duration = (text.hasSuffix("ago") ? text.dropLast(3) : text[...]).filter { $0 != " " }
         return GoLiteral.duration(duration, allowsDays: true).map { .time(Int64(clamping: Int128(now) - Int128($0))) }
     }

@@ -1,5 +1,5 @@
-/// A preview for a terminal. A few items are listed as they are. Many become counts by prefix and a sample for each action,
-/// followed by all warnings.
+/// A preview for a terminal. A few items are listed as they are. Many become counts by prefix and a sample for each
+/// action, followed by all warnings.
 package struct ShortPreview {
     private struct Group {
         let action: String
@@ -75,7 +75,9 @@ private struct PrefixCounts {
 
     /// The largest first.
     var lines: [String] {
-        let sorted = counts.sorted { $0.value == $1.value ? $0.key.lexicographicallyPrecedes($1.key) : $0.value > $1.value }
+        let sorted = counts.sorted {
+            $0.value == $1.value ? $0.key.lexicographicallyPrecedes($1.key) : $0.value > $1.value
+        }
         let shown = sorted.filter { !$0.key.isEmpty }.prefix(Self.maxShown)
         let rest = shown.reduce(total) { $0 - $1.value }
         var lines = shown.map { "  \($0.value) in \(KeyFormat.format($0.key))" }

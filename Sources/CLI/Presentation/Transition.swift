@@ -28,7 +28,8 @@ package struct Transition {
         return from == to && !diffIsNeeded ? "\(to) (unchanged)" : from == to ? to : "\(from) -> \(to)"
     }
 
-    /// The changed fields of a Kubernetes object, or a unified diff of the displayed values; empty if `summary` says everything.
+    /// The changed fields of a Kubernetes object, or a unified diff of the displayed values; empty if `summary` says
+    /// everything.
     package var diff: [String] {
         guard diffIsNeeded else { return [] }
         if [old, new].allSatisfy({ $0 == nil || $0?.format == .encrypted }) { return [] }

@@ -12,7 +12,9 @@ extension ObjectKey {
     }
 
     /// For example `deployments web -n shop`.
-    package var argumentText: String { SafeText.escaped(arguments.map(SafeText.shellQuoted).joined(separator: " ").utf8) }
+    package var argumentText: String {
+        SafeText.escaped(arguments.map(SafeText.shellQuoted).joined(separator: " ").utf8)
+    }
 
     package var json: JSONValue {
         ["resource": qualifiedResource, "namespace": namespace.isEmpty ? nil : namespace, "name": name]
@@ -38,7 +40,8 @@ extension Collection<ObjectKey> {
 }
 
 extension [Deletion] {
-    /// A line that counts these routine deletions, if there are any. It names the last Pod or Job that no controller replaces.
+    /// A line that counts these routine deletions, if there are any. It names the last Pod or Job that no controller
+    /// replaces.
     package var routineLines: [String] {
         let example = last { $0.root.node.owners.isEmpty && ["pods", "jobs"].contains($0.root.key.qualifiedResource) }
         let advice = example.map { " If you need one, such as \($0.root.key.argumentText), undelete it by name." } ?? ""
@@ -51,7 +54,9 @@ extension [Deletion] {
         let shown = sorted { weight($0) > weight($1) }.prefix(count > 6 ? 5 : 6).sorted {
             $0.root.change.index < $1.root.change.index
         }
-        return (shown.map(\.text) + (shown.count < count ? ["and \(count - shown.count) more deletions"] : [])).map { "  " + $0 }
+        return (shown.map(\.text) + (shown.count < count ? ["and \(count - shown.count) more deletions"] : [])).map {
+            "  " + $0
+        }
     }
 }
 
@@ -68,7 +73,9 @@ extension Burst {
 }
 
 extension Deletion {
-    private var state: String { root.returnedAt != nil ? "restored" : root.removedAt != nil ? "deleted" : "terminating" }
+    private var state: String {
+        root.returnedAt != nil ? "restored" : root.removedAt != nil ? "deleted" : "terminating"
+    }
 
     private var counts: [(resource: String, count: Int)] { keys.subtracting([root.key]).counts }
 
@@ -82,7 +89,8 @@ extension Deletion {
     package var json: JSONValue {
         root.node.key.json.adding([
             "time": TimeText.json(root.change.time), "index": root.change.index, "state": state,
-            "with": JSONValue.object(counts.map { (Array($0.resource.utf8), $0.count.json) }), "orphaned": orphans.count,
+            "with": JSONValue.object(counts.map { (Array($0.resource.utf8), $0.count.json) }),
+            "orphaned": orphans.count,
         ])
     }
 }
@@ -106,7 +114,8 @@ extension UndeletePlan.Item {
         case .regenerated: "it is left to its controller"
         case .cleanedUp: "it came back, and its controller has cleaned it up"
         case .transient: "it was created and deleted during the accident; if you need it, undelete it by name"
-        case .superseded: "the history has a later state of this name, but not its deletion; `kube get` prints that state"
+        case .superseded:
+            "the history has a later state of this name, but not its deletion; `kube get` prints that state"
         case .ambiguous(let other):
             "it was deleted, created again and deleted again; undelete it by name, with --until \(change.index) or --until \(other)"
         case .reinstalled: "its release was installed again since, and Helm would take this version for the latest"
@@ -124,7 +133,8 @@ extension UndeletePlan.Item {
         case .namespaceReplaced: "its namespace was created again, perhaps for someone else; --force restores it there"
         case .stopping: "once its kubelet has stopped it, which cannot be cancelled"
         case .awaitsCleanup: "in about a minute, once the kubelet has removed the old containers"
-        case .needsNode(let node): "its node \(node.name) is gone; undelete that, or apply `kube get` without the nodeName"
+        case .needsNode(let node):
+            "its node \(node.name) is gone; undelete that, or apply `kube get` without the nodeName"
         case .needsClaim(let claim):
             "Kubernetes would delete its storage; first undelete \(claim.argumentText), or apply `kube get` with the policy Retain"
         case .addressTaken(let address, let holder):
@@ -146,7 +156,9 @@ extension UndeletePlan.Item {
 extension [UndeletePlan.Item] {
     /// The writes come first. Warnings and conflicts come last, where a long list does not hide them.
     package func lines(caveats: [ObjectKey: String] = [:], isShort: Bool = false) -> [String] {
-        func lines(_ isIncluded: (Element) -> Bool) -> [String] { filter(isIncluded).map { $0.text(caveat: caveats[$0.key]) } }
+        func lines(_ isIncluded: (Element) -> Bool) -> [String] {
+            filter(isIncluded).map { $0.text(caveat: caveats[$0.key]) }
+        }
         let regenerated = filter { $0.verdict == .regenerated }.map(\.key)
         let writes = filter { $0.verdict.isPending && caveats[$0.key] == nil }
         var short = ShortPreview()
@@ -164,10 +176,13 @@ extension UndeletePlan {
     package var summary: String {
         let groups: [(String, (Item) -> Bool)] = [
             ("to write", { $0.verdict.isPending }), ("back", { $0.verdict == .present }),
-            ("skipped", { !$0.isMissing && $0.verdict != .present }), ("in conflict", { $0.isMissing && !$0.verdict.isPending }),
+            ("skipped", { !$0.isMissing && $0.verdict != .present }),
+            ("in conflict", { $0.isMissing && !$0.verdict.isPending }),
         ]
-        return groups.map { (name: $0, count: items.count(where: $1)) }.filter { $0.count > 0 }.map { "\($0.count) \($0.name)" }
-            .joined(separator: ", ")
+        return groups.map { (name: $0, count: items.count(where: $1)) }.filter { $0.count > 0 }.map {
+            "\($0.count) \($0.name)"
+        }
+        .joined(separator: ", ")
     }
 }
 
@@ -195,6 +210,7 @@ extension WorkloadCheck.Shortfall {
             } else {
                 "If `kubectl events` shows no reason, restart kube-controller-manager"
             }
-        return "\(name) has \(found.active) of \(wanted.active) Pods, and \(found.ready) of \(wanted.ready) ready. \(cure)."
+        return
+            "\(name) has \(found.active) of \(wanted.active) Pods, and \(found.ready) of \(wanted.ready) ready. \(cure)."
     }
 }

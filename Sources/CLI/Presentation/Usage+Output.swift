@@ -19,6 +19,8 @@ extension UsageReport {
             ["prefix": JSONBytes($0.prefix), "keys": $0.amount.keys, "bytes": $0.amount.bytes]
         }
         let other: JSONValue = ["keys": other.keys, "bytes": other.bytes]
-        return ["prefix": JSONBytes(prefix), "keys": total.keys, "bytes": total.bytes, "groups": groups, "other": other]
+        return [
+            "prefix": JSONBytes(prefix), "keys": total.keys, "bytes": total.bytes, "groups": groups, "other": other,
+        ]
     }
 }

@@ -35,9 +35,12 @@ package struct ValueDisplay {
 
     private static func classify(_ bytes: [UInt8]) -> Content {
         if let metadata = ObjectMetadata(bytes) { return .kubernetes(metadata) }
-        if case .encrypted(let provider) = StoredValue(bytes) { return .encrypted(provider: SafeText.escaped(provider)) }
+        if case .encrypted(let provider) = StoredValue(bytes) {
+            return .encrypted(provider: SafeText.escaped(provider))
+        }
         guard SafeText.isText(bytes[...]) else { return .binary }
-        guard bytes.count <= maxJSONBytes, let first = bytes.first(where: { $0 > 0x20 }), "{[".utf8.contains(first) else {
+        guard bytes.count <= maxJSONBytes, let first = bytes.first(where: { $0 > 0x20 }), "{[".utf8.contains(first)
+        else {
             return .text
         }
         var reader = JSONReader(bytes)
@@ -56,7 +59,9 @@ package struct ValueDisplay {
 
     package var object: ObjectMetadata? { if case .kubernetes(let metadata) = content { metadata } else { nil } }
 
-    var decoded: KubernetesObject? { object == nil ? nil : KubernetesObject(bytes, modRevision: modRevision, options: options) }
+    var decoded: KubernetesObject? {
+        object == nil ? nil : KubernetesObject(bytes, modRevision: modRevision, options: options)
+    }
 
     /// The whole value on one line, if it is short: `"text"`, or `X'00FF'`.
     package var inline: String? {

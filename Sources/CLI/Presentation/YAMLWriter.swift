@@ -2,14 +2,15 @@ import GoCompat
 import Kubernetes
 import OperatorText
 
-/// Writes JSON data as YAML in the layout of `kubectl`, which reads YAML 1.1. A string is quoted unless it is certain to be read
-/// back as the same string.
+/// Writes JSON data as YAML in the layout of `kubectl`, which reads YAML 1.1. A string is quoted unless it is certain
+/// to be read back as the same string.
 enum YAMLWriter {
     /// YAML limits a key without the `?` indicator to 1024 characters.
     private static let maxSimpleKeyBytes = 1000
     private static let keywords: Set<String> = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"]
 
-    /// - Parameter dashes: The number of list elements that begin on the first line. Their dashes replace its last indents.
+    /// - Parameter dashes: The number of list elements that begin on the first line. Their dashes replace its last
+    ///   indents.
     static func write(_ value: JSONValue, to output: inout DisplayLines, depth: Int = 0, dashes: Int = 0) {
         var dashes = dashes
         func add(_ line: String) {
@@ -89,7 +90,9 @@ enum YAMLWriter {
         guard bytes.contains(UInt8(ascii: "\n")), bytes[0] > 0x20, !bytes.suffix(2).elementsEqual("\n\n".utf8) else {
             return false
         }
-        return String(decoding: bytes, as: UTF8.self).unicodeScalars.allSatisfy { $0 == "\n" || $0 == "\t" || !needsEscape($0) }
+        return String(decoding: bytes, as: UTF8.self).unicodeScalars.allSatisfy {
+            $0 == "\n" || $0 == "\t" || !needsEscape($0)
+        }
     }
 
     private static func needsEscape(_ scalar: Unicode.Scalar) -> Bool {

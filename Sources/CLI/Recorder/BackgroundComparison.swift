@@ -32,7 +32,8 @@ final class BackgroundComparison {
 
     deinit { task?.cancel() }
 
-    /// Compares the next page, if it has arrived. Returns whether all keys have proved equal. No call may follow an error.
+    /// Compares the next page, if it has arrived. Returns whether all keys have proved equal. No call may follow an
+    /// error.
     func advance() throws -> Bool {
         if !isComplete { isComplete = try comparePage() }
         return isComplete

@@ -14,12 +14,14 @@ import StorageFiles
 import SwiftProtobuf
 import TLS
 
-/// Follows a running etcd into a data directory. See "The recorder" in docs/architecture/history.md. Confined to one thread.
+/// Follows a running etcd into a data directory. See "The recorder" in docs/architecture/history.md. Confined to one
+/// thread.
 package final class ClusterRecorder {
     private static let second = HistorySettings.second
     private static let maxWatches = 64
     /// The interval of kube-apiserver's compactions.
-    private static let compactionInterval = Int64(Failpoint.limit("ETCLITE_RECORDER_COMPACTION_SECONDS", otherwise: 300)) * second
+    private static let compactionInterval =
+        Int64(Failpoint.limit("ETCLITE_RECORDER_COMPACTION_SECONDS", otherwise: 300)) * second
 
     package let status = RecorderStatus()
     private let settings: RecorderSettings
@@ -29,7 +31,8 @@ package final class ClusterRecorder {
     private let directory: RecordingDirectory
     private var store: RecordingStore?
     private var needsListing = false
-    /// Set when a comparison has found a difference, until one has succeeded. Meanwhile no watch starts, and no gap is accepted.
+    /// Set when a comparison has found a difference, until one has succeeded. Meanwhile no watch starts, and no gap is
+    /// accepted.
     private var isContradicted = false
     private var mismatches = Mismatches()
     private var hasFollowed = false
@@ -76,7 +79,8 @@ package final class ClusterRecorder {
                 backoff = min(max(2 * backoff, Self.second / 4), 60 * Self.second)
                 defer { delay = backoff }
                 let store = try synchronize(with: source, head)
-                report("recording \(endpoint.hostHeader) after revision \(store.revision), on timeline \(store.timeline)")
+                report(
+                    "recording \(endpoint.hostHeader) after revision \(store.revision), on timeline \(store.timeline)")
                 hasFollowed = true
                 isContradicted = false
                 reportedFailures = []
@@ -160,7 +164,8 @@ package final class ClusterRecorder {
         var mayContinue = false
         var wasEqual = false
         if let store, store.timeline.cluster.value == head.cluster, store.revision <= head.revision {
-            // etcd would accept a watch from the compacted revision itself, but may have dropped that revision's deletions.
+            // etcd would accept a watch from the compacted revision itself, but may have dropped that revision's
+            // deletions.
             let count = try source.countKeys(at: store.revision)
             if try count == store.keyCount() {
                 store.comparison = try BackgroundComparison(of: store, with: source, isStopping: isStopping)
@@ -183,7 +188,9 @@ package final class ClusterRecorder {
 
     /// Throws while another attempt may still find the recorded cluster.
     private func confirmMismatch(of source: EtcdSource) throws {
-        if mismatches.add(source.url.hostHeader, of: settings.endpoints.map(\.hostHeader), at: WallClock.monotonic) { return }
+        if mismatches.add(source.url.hostHeader, of: settings.endpoints.map(\.hostHeader), at: WallClock.monotonic) {
+            return
+        }
         backoff = min(backoff, 2 * Self.second)
         throw RecorderError.interrupted("its cluster does not match the recording")
     }
@@ -200,7 +207,9 @@ package final class ClusterRecorder {
             try Listing(of: source, in: directory.files.path, isStopping: isStopping) { try comparison?.add($0) }
         }
         let isContinued = comparison.take().map { wasEqual ? !$0.isContradicted : $0.mayBeSuccessor } == true
-        let old = store.map { (timeline: $0.timeline, index: $0.index, revision: $0.revision, archiver: $0.archiverStatus) }
+        let old = store.map {
+            (timeline: $0.timeline, index: $0.index, revision: $0.revision, archiver: $0.archiverStatus)
+        }
         let clockSteps = store?.clockSteps ?? 0
         let wasConfirmed = store?.isConfirmed ?? true
         try store.take()?.close()
@@ -217,7 +226,9 @@ package final class ClusterRecorder {
             if let path = try directory.preserveState(at: old.index, of: old.timeline) {
                 report("the history cannot restore revision \(old.revision), so its keys are saved in \(path)")
             }
-            report("gap: the changes of revisions \(old.revision + 1) to \(listing.head.revision) are missing from the history")
+            report(
+                "gap: the changes of revisions \(old.revision + 1) to \(listing.head.revision) are missing from the history"
+            )
             try directory.continueTimeline(old.timeline, with: listing, clockSteps: clockSteps)
             status.noteGap()
         } else {
@@ -246,8 +257,8 @@ package final class ClusterRecorder {
         }
     }
 
-    /// etcd reads the whole backlog of a lagging watch for each batch that it sends, so one watch may never catch up with a busy
-    /// cluster. Several watches share that read.
+    /// etcd reads the whole backlog of a lagging watch for each batch that it sends, so one watch may never catch up
+    /// with a busy cluster. Several watches share that read.
     private func catchUp(with source: EtcdSource, into store: RecordingStore) throws {
         var width = 4
         while !isStopping() {
@@ -300,7 +311,8 @@ package final class ClusterRecorder {
         while !isStopping() {
             let message = try feed.next()
             if let message {
-                try record(Etcdserverpb_WatchResponse(serializedBytes: message), from: source, continuing: &open, into: store)
+                try record(
+                    Etcdserverpb_WatchResponse(serializedBytes: message), from: source, continuing: &open, into: store)
             }
             let now = WallClock.monotonic
             if message != nil || status.sourceRevision <= store.revision { heardAt = now }
@@ -330,7 +342,9 @@ package final class ClusterRecorder {
             throw RecorderError.interrupted("the watch was cancelled: \(reason)")
         }
         try source.requireSameCluster(response.header)
-        func finish() throws { if let built = open.take() { try store.record(built, leaseSeconds: source.grantedSeconds) } }
+        func finish() throws {
+            if let built = open.take() { try store.record(built, leaseSeconds: source.grantedSeconds) }
+        }
         for event in response.events {
             let state = KeyValue(event.kv)
             guard !state.key.isEmpty else { throw GRPCClient.Failure.invalidResponse }

@@ -12,7 +12,8 @@ import SwiftProtobuf
 import Synchronization
 import TLS
 
-/// One member of the recorded cluster. All reads are linearizable, so a member without a quorum fails instead of seeming idle.
+/// One member of the recorded cluster. All reads are linearizable, so a member without a quorum fails instead of
+/// seeming idle.
 ///
 /// The methods that are not `async` block their thread.
 final class EtcdSource: Sendable {
@@ -69,13 +70,16 @@ final class EtcdSource: Sendable {
         options.callTimeout = .seconds(10)
         options.metadata = ["user-agent": "etcliteutl", "hasleader": "true"]
         options.checkResponse = { try Self.requireFields(in: $0, atMost: 2 * Int(Self.maxPageKeys)) }
-        // After an outage, a restored cluster may respond. So the recorder must see each one, and compare the keys again.
+        // After an outage, a restored cluster may respond. So the recorder must see each one, and compare the keys
+        // again.
         options.waitsForCluster = false
         let anonymous = V3Client(
             endpoints: [V3Endpoint(text: url.hostHeader, url: url)], http: HTTPClient(eventLoop: loop, tls: tls),
             settings: options)
         client =
-            try settings.user.map { user in try loop.makeFutureWithTask { try await anonymous.loggedIn(as: user) }.wait() }
+            try settings.user.map { user in
+                try loop.makeFutureWithTask { try await anonymous.loggedIn(as: user) }.wait()
+            }
             ?? anonymous
     }
 
@@ -85,7 +89,7 @@ final class EtcdSource: Sendable {
         let request = Etcdserverpb_RangeRequest.with {
             $0.key = Self.zero
             $0.countOnly = true
-         }
+        }
         let header = try await range(request, seconds: 10).header
         guard Self.validRevisions.contains(header.revision) else { throw GRPCClient.Failure.invalidResponse }
         return Head(cluster: header.clusterID, revision: header.revision)
@@ -94,7 +98,9 @@ final class EtcdSource: Sendable {
     /// The number of keys that are not excluded. Nil if the revision is compacted.
     func countKeys(at revision: Int64) throws -> Int64? {
         try wait {
-            guard var count = try await self.read(KeyRange([0], .open), at: revision, limit: nil)?.count else { return nil }
+            guard var count = try await self.read(KeyRange([0], .open), at: revision, limit: nil)?.count else {
+                return nil
+            }
             for range in self.excluded.ranges {
                 guard let part = try await self.read(range, at: revision, limit: nil)?.count else { return nil }
                 count &-= part
@@ -160,10 +166,12 @@ final class EtcdSource: Sendable {
 
     /// Passes on the encoded responses of a watch on all keys.
     ///
-    /// - Parameter inFragments: A last resort: etcd's time for a fragment is quadratic in its events, 28 s for 100,000 deletions.
+    /// - Parameter inFragments: A last resort: etcd's time for a fragment is quadratic in its events, 28 s for 100,000
+    ///   deletions.
     func watch(from revision: Int64, inFragments: Bool, _ consume: ([UInt8]) async throws -> Void) async throws {
         do {
-            try await openWatches([Self.watchRequest(from: revision, inFragments: inFragments)], timeout: nil) { message in
+            try await openWatches([Self.watchRequest(from: revision, inFragments: inFragments)], timeout: nil) {
+                message in
                 guard inFragments || message.count <= Self.maxWholeBytes else { throw RecorderError.needsFragments }
                 try await consume(message)
                 return true
@@ -181,8 +189,12 @@ final class EtcdSource: Sendable {
             try? await self.openWatches(starts.map { Self.watchRequest(from: $0) }, timeout: .seconds(30)) { message in
                 guard message.count <= Self.maxWholeBytes else { return false }
                 let response = try Etcdserverpb_WatchResponse(serializedBytes: message)
-                if let start = response.events.first?.kv.modRevision, starts.contains(start) { batches[start] = message }
-                while batches.values.map(\.count).reduce(0, +) > Self.maxBatchesBytes { batches[starts.removeLast()] = nil }
+                if let start = response.events.first?.kv.modRevision, starts.contains(start) {
+                    batches[start] = message
+                }
+                while batches.values.map(\.count).reduce(0, +) > Self.maxBatchesBytes {
+                    batches[starts.removeLast()] = nil
+                }
                 return !response.canceled && batches.count < starts.count
             }
             return starts.prefix { batches[$0] != nil }.compactMap { batches[$0] }
@@ -256,7 +268,8 @@ final class EtcdSource: Sendable {
 extension KeyValue {
     init(_ state: Mvccpb_KeyValue) {
         self.init(
-            key: [UInt8](state.key), value: [UInt8](state.value), created: state.createRevision, modified: state.modRevision,
+            key: [UInt8](state.key), value: [UInt8](state.value), created: state.createRevision,
+            modified: state.modRevision,
             version: state.version, lease: state.lease)
     }
 }

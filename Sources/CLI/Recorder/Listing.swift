@@ -19,7 +19,8 @@ struct Listing {
     private var leases: [(id: Int64, seconds: Int64)] = []
 
     /// - Parameter inspect: Receives the keys in byte order.
-    init(of source: EtcdSource, in directory: String, isStopping: () -> Bool, inspect: (KeyValue) throws -> Void) throws {
+    init(of source: EtcdSource, in directory: String, isStopping: () -> Bool, inspect: (KeyValue) throws -> Void) throws
+    {
         builder = try DirectoryBuilder(ignoringContentsOf: directory)
         head = try source.head()
         isExcluding = !source.excluded.all.isEmpty
@@ -40,7 +41,9 @@ struct Listing {
             if state.lease != 0 { ids.insert(state.lease) }
             Failpoint.hit("record.listed-key")
         }
-        guard isComplete else { throw RecorderError.interrupted("revision \(head.revision) was compacted during its listing") }
+        guard isComplete else {
+            throw RecorderError.interrupted("revision \(head.revision) was compacted during its listing")
+        }
         if isExcluding { try sorter.add(source.excluded.state(at: head.revision, after: nil)) }
         let sorted = ids.sorted()
         for start in stride(from: 0, to: sorted.count, by: Self.concurrentLookups) {

@@ -34,10 +34,12 @@ package final class RecorderStatus: HTTPResponder, Sendable {
 
     /// Until the first reading is reached, the lag is the age of the last recorded change.
     func noteOpened(age: Int64) {
-        state.withLock { if !$0.isOpened {
-            $0.isOpened = true
-            $0.currentAt = WallClock.monotonic - max(age, 0)
-         } }
+        state.withLock {
+            if !$0.isOpened {
+                $0.isOpened = true
+                $0.currentAt = WallClock.monotonic - max(age, 0)
+            }
+        }
     }
 
     func noteSource(revision: Int64) {
@@ -66,18 +68,22 @@ package final class RecorderStatus: HTTPResponder, Sendable {
     }
 
     /// Drops the readings, which may be those of another cluster.
-    func noteInterruption() { state.withLock {
-        $0.isFollowing = false
-        $0.readings = []
-     } }
+    func noteInterruption() {
+        state.withLock {
+            $0.isFollowing = false
+            $0.readings = []
+        }
+    }
 
     func noteGap() { state.withLock { $0.gaps += 1 } }
 
-    func noteNewTimeline() { state.withLock {
-        $0.timelines = $0.timelines + 1
-        $0.readings = []
-        $0.sourceRevision = 0
-     } }
+    func noteNewTimeline() {
+        state.withLock {
+            $0.timelines = $0.timelines + 1
+            $0.readings = []
+            $0.sourceRevision = 0
+        }
+    }
 
     package func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
         let now = state.withLock { $0 }
@@ -99,12 +105,16 @@ package final class RecorderStatus: HTTPResponder, Sendable {
         }
         write("revision", .gauge, now.revision, "Last revision that is durably recorded.")
         write("confirmed_revision", .gauge, now.confirmedRevision, "Last revision that no comparison can discard.")
-        write("lag_revisions", .gauge, now.sourceRevision - now.revision, "Number of known revisions that are not recorded yet.")
+        write(
+            "lag_revisions", .gauge, now.sourceRevision - now.revision,
+            "Number of known revisions that are not recorded yet.")
         write(
             "lag_seconds", .gauge, lag,
             "Age of the newest reading of the cluster's revision that the recording has reached, in seconds.")
         write("gaps_total", .counter, now.gaps, "Number of times that revisions were missed.")
-        write("timelines_total", .counter, now.timelines, "Number of times that a restored or different cluster was found.")
+        write(
+            "timelines_total", .counter, now.timelines,
+            "Number of times that a restored or different cluster was found.")
         HistoryMetrics(status: now.archiver).write(into: &page)
         exchange.respond(.ok, .prometheus, body: page)
     }

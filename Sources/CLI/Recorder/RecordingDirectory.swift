@@ -6,7 +6,8 @@ import Recovery
 import StateTransfer
 import StorageFiles
 
-/// The locked data directory of a recorder, and the two ways in which a listing becomes its state. The store must be closed for both.
+/// The locked data directory of a recorder, and the two ways in which a listing becomes its state. The store must be
+/// closed for both.
 final class RecordingDirectory {
     /// Begins the origin of a recording whose `ExcludedPrefixes.key` is its own, and not that of a restored cluster.
     static let excludingOrigin = "recorded with --exclude-prefix"
@@ -22,10 +23,12 @@ final class RecordingDirectory {
         try FileOperations.makeDurableDirectory(files.path)
         descriptor = open(files.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard descriptor >= 0 else { throw FileOperations.makeError("cannot open \(path)", errno) }
-        // Any user who may read the directory can lock it, so the private lock of a recording decides, once there is one.
+        // Any user who may read the directory can lock it, so the private lock of a recording decides, once there is
+        // one.
         let isLocked = flock(descriptor, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK
         if isLocked, try !hasRecording() || files.lockHolder != .unlocked {
-            throw StorageError.rejected("another recorder is using \(path); stop it first, or choose another --data-dir")
+            throw StorageError.rejected(
+                "another recorder is using \(path); stop it first, or choose another --data-dir")
         }
         if try hasRecording() { try files.lock() }
     }
@@ -47,11 +50,14 @@ final class RecordingDirectory {
     func startTimeline(with listing: Listing, ending old: Timeline?) throws {
         let cluster = ClusterID(listing.head.cluster)
         let member = MemberID(.random(in: 1 ... .max))
-        let origin = "\(listing.isExcluding ? Self.excludingOrigin : "recorded") from revision \(listing.head.revision) on"
+        let origin =
+            "\(listing.isExcluding ? Self.excludingOrigin : "recorded") from revision \(listing.head.revision) on"
         let identity = Identity(member: member, cluster: cluster, origin: origin)
         try listing.builder.build { (new: DataDirectory) throws(StorageError) in
-            let start = try listing.write(to: new.stateDatabase, after: 0, member: member, timeline: .random(in: 2 ... .max))
-                .applied
+            let start = try listing.write(
+                to: new.stateDatabase, after: 0, member: member, timeline: .random(in: 2 ... .max)
+            )
+            .applied
             try LogStore.create(
                 new.log, identity: identity, hardState: HardState(term: start.term, commit: start.index),
                 start: ChainLink(position: start, checksum: 0))
@@ -72,13 +78,16 @@ final class RecordingDirectory {
         let history = try? HistoryDirectory(of: files, cluster: timeline.cluster)
         if history?.restorable.contains(where: { $0.contains(index.value) }) == true { return nil }
         let path = "\(files.path)/before-gap-\(timeline)-\(index).db"
-        if FileOperations.isAbsent(path) { _ = try BackupFile.make(of: DirectoryReader(files), to: path, progress: nil) }
+        if FileOperations.isAbsent(path) {
+            _ = try BackupFile.make(of: DirectoryReader(files), to: path, progress: nil)
+        }
         return path
     }
 
     /// Installs the listing like a leader's snapshot, which leaves a gap in the history.
     ///
-    /// - Parameter clockSteps: The count so far. Readers of an archive find the steps by bisection, so it must not start again.
+    /// - Parameter clockSteps: The count so far. Readers of an archive find the steps by bisection, so it must not
+    ///   start again.
     func continueTimeline(_ timeline: Timeline, with listing: Listing, clockSteps: Int64) throws {
         let log = try LogStore(files.log)
         let path = listing.builder.scratch + "/state.db"

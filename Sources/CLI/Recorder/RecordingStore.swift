@@ -12,10 +12,12 @@ import StateTransfer
 import StorageFiles
 import Synchronization
 
-/// The open databases and the archiver of a recording. Confined to one thread. After a `StorageError` it must be closed.
+/// The open databases and the archiver of a recording. Confined to one thread. After a `StorageError` it must be
+/// closed.
 ///
-/// Unlike a member, it applies an entry before it logs it, so that one whose result differs from etcd's never reaches the disk.
-/// During a comparison, entries are logged without being committed or flushed, so that they can still be discarded.
+/// Unlike a member, it applies an entry before it logs it, so that one whose result differs from etcd's never reaches
+/// the disk. During a comparison, entries are logged without being committed or flushed, so that they can still be
+/// discarded.
 final class RecordingStore {
     private final class Corruption: Sendable {
         let error = Mutex<StorageError?>(nil)
@@ -70,7 +72,8 @@ final class RecordingStore {
     private var isWatching = false
     private var clock = RecorderClock()
     private var checkpoint: (time: MonotonicTime, index: Index) = (WallClock.monotonic, 0)
-    /// The target of the log compaction. It trails by one checkpoint, because a reader opens the two databases one after the other.
+    /// The target of the log compaction. It trails by one checkpoint, because a reader opens the two databases one
+    /// after the other.
     private var obsolete: Index = 0
     private var nextCompaction: Int64
     private var isArchiverStopped = false
@@ -88,7 +91,8 @@ final class RecordingStore {
         try Verification.quickCheck(log: log, stateWriter: writer)
         reader = try StateReader(path: directory.stateDatabase, as: .reader)
         machine = try StateMachine(reader: reader, maxV2Events: writer.maxV2Events, leases: writer.takeLeases())
-        machine.largeDeletionLimit = LargeDeletionLimit(RangeLimit(keys: Self.largeDeletionKeys, bytes: Self.maxBufferedBytes))
+        machine.largeDeletionLimit = LargeDeletionLimit(
+            RangeLimit(keys: Self.largeDeletionKeys, bytes: Self.maxBufferedBytes))
         let confirmed = max(log.committed, machine.applied.index)
         let fileLock = StateFileLock()
         try fileLock.track(directory.stateDatabase)
@@ -129,7 +133,8 @@ final class RecordingStore {
     var timeline: Timeline { Timeline(cluster: log.identity.cluster, number: machine.timeline) }
     var archiverStatus: ArchiverStatus { archiver.status }
 
-    /// Whether the archiver is about to make the base snapshot without which the present state could not be restored later.
+    /// Whether the archiver is about to make the base snapshot without which the present state could not be restored
+    /// later.
     var awaitsBase: Bool {
         let status = archiver.status
         guard let window = status.window else { return true }
@@ -159,7 +164,9 @@ final class RecordingStore {
     func record(_ built: RevisionBuilder, leaseSeconds: (Int64) throws -> Int64) throws {
         var built = built
         // A revision must change a key.
-        if built.hasExcludedKeys { try built.put(excluded.state(at: built.revision, after: state(of: ExcludedPrefixes.key))) }
+        if built.hasExcludedKeys {
+            try built.put(excluded.state(at: built.revision, after: state(of: ExcludedPrefixes.key)))
+        }
         for put in built.puts where put.lease != 0 && machine.seconds(ofLease: put.lease) == nil {
             try apply(.grant(lease: put.lease, seconds: leaseSeconds(put.lease)))
         }
@@ -176,10 +183,12 @@ final class RecordingStore {
             else {
                 // The history would skip it, and the next compaction would drop the only copy of the values.
                 pending.removeLast()
-                throw RecorderError.unrecordable("revision \(built.revision) deletes more than the history has space for")
+                throw RecorderError.unrecordable(
+                    "revision \(built.revision) deletes more than the history has space for")
             }
             pendingRevision = built.revision
-            let isFull = machine.bufferedChanges >= Self.maxBufferedChanges || machine.bufferedBytes >= Self.maxBufferedBytes
+            let isFull =
+                machine.bufferedChanges >= Self.maxBufferedChanges || machine.bufferedBytes >= Self.maxBufferedBytes
             if isFull || machine.isHashStale { try commit() }
             return
         }
@@ -190,7 +199,9 @@ final class RecordingStore {
     /// Estimates the space that the history needs for the deletions of the last entry.
     private func deletedBytes(_ events: [MVCCEvent]) throws -> Int {
         var stored = StoredKeys(reader, withValues: true)
-        let small = events.lazy.filter(\.isDeletion).reduce(0) { $0 + ($1.previous?.bytes ?? 0) + Self.rowOverheadBytes }
+        let small = events.lazy.filter(\.isDeletion).reduce(0) {
+            $0 + ($1.previous?.bytes ?? 0) + Self.rowOverheadBytes
+        }
         return try machine.largeDeletions.reduce(small) {
             try $0 + stored.bytes(in: $1.range) + Int($1.count) * Self.rowOverheadBytes
         }
@@ -202,7 +213,8 @@ final class RecordingStore {
         return try apply(MVCCCodec.encode(command, time: time, client: StoreView.recorderClient, request: 0))
     }
 
-    /// Returns the time of day, and records a step of it first, as a leader does. Readers of the history depend on that.
+    /// Returns the time of day, and records a step of it first, as a leader does. Readers of the history depend on
+    /// that.
     @discardableResult
     private func readClock() throws -> Int64 {
         let (time, step) = clock.read()
@@ -247,14 +259,15 @@ final class RecordingStore {
 
     /// Writes what is due, without waiting for the comparison. Returns false if it is too early to look.
     ///
-    /// A flush takes six syncs, often on etcd's own disk. A trickle therefore gets one in each `flushDelay`, and one write of the log
-    /// in between, unless a command asks for more.
+    /// A flush takes six syncs, often on etcd's own disk. A trickle therefore gets one in each `flushDelay`, and one
+    /// write of the log in between, unless a command asks for more.
     func commitIfDue() throws -> Bool {
         let now = WallClock.monotonic
         if isConfirmed { try readClock() }
         let isRequested = signal.isRequested
         isWatching = true
-        // A command waits for the signal to end even if nothing is pending, because a paused process does not know what etcd has sent.
+        // A command waits for the signal to end even if nothing is pending, because a paused process does not know what
+        // etcd has sent.
         if !isRequested {
             signal.hasUnloggedChanges = true
             hasServedRequest = false
@@ -283,7 +296,8 @@ final class RecordingStore {
 
     private var isFlushWorthwhile: Bool {
         machine.bufferedChanges >= Self.worthwhileChanges
-            || machine.bufferedBytes + bufferedDeletionBytes >= min(Self.worthwhileBytes, archiver.writer.maxFlushBytes / 8)
+            || machine.bufferedBytes + bufferedDeletionBytes
+                >= min(Self.worthwhileBytes, archiver.writer.maxFlushBytes / 8)
     }
 
     /// Makes the recorded revisions durable and visible to other processes, and continues the compactions.
@@ -305,12 +319,13 @@ final class RecordingStore {
     private func continueCompactions(isBusy: Bool) throws {
         let now = WallClock.monotonic
         while try writer.compactStep(), WallClock.monotonic - now < Self.sweepNanoseconds {}
-        let isCheckpointDue = now - checkpoint.time >= (isBusy ? Self.busyCheckpointNanoseconds : Self.checkpointNanoseconds)
+        let isCheckpointDue =
+            now - checkpoint.time >= (isBusy ? Self.busyCheckpointNanoseconds : Self.checkpointNanoseconds)
         _ = try writer.checkpointIfDue(force: isCheckpointDue && writer.durable.index < committedIndex)
         if isCheckpointDue {
             obsolete = checkpoint.index
             checkpoint = (now, writer.durable.index)
-         }
+        }
         let deadline = WallClock.monotonic + Self.sweepNanoseconds
         while try !log.compactStep(upTo: obsolete), WallClock.monotonic < deadline {}
         try log.checkpointIfDue()
@@ -326,8 +341,8 @@ final class RecordingStore {
         if !unused.isEmpty { try apply(.revoke(leases: unused, isExpiry: false)) }
     }
 
-    /// Appends an empty entry to a listing without later changes, because retention drops a base snapshot that no segment follows.
-    /// It also records a step of the clock, which the time of the next listing would otherwise hide.
+    /// Appends an empty entry to a listing without later changes, because retention drops a base snapshot that no
+    /// segment follows. It also records a step of the clock, which the time of the next listing would otherwise hide.
     func retainListing() throws {
         let isBare = archiver.status.window?.start.index ?? index.value == index.value
         try readClock()

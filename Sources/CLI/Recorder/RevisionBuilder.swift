@@ -42,7 +42,8 @@ struct RevisionBuilder {
                 stored = store.flushedKeys(withValues: false)
             }
             if try stored?.first(from: end)?.key == key {
-                operations[operations.count - 1] = .delete(DeleteRequest(KeyRange(last.range.start, .before(key + [0]))))
+                operations[operations.count - 1] = .delete(
+                    DeleteRequest(KeyRange(last.range.start, .before(key + [0]))))
                 return
             }
         }

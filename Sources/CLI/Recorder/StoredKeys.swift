@@ -13,7 +13,7 @@ struct StoredKeys {
     init(_ reader: StateReader, withValues: Bool) {
         self.reader = reader
         self.withValues = withValues
-     }
+    }
 
     /// The first key that is not less than `start`. It is fastest in ascending order.
     mutating func first(from start: [UInt8]) throws -> (key: [UInt8], state: KeyState?)? {
@@ -38,7 +38,8 @@ struct StoredKeys {
     }
 }
 
-/// Compares a listing of the cluster with the recorded keys. A cluster ID proves nothing: a restore with the same flags keeps it.
+/// Compares a listing of the cluster with the recorded keys. A cluster ID proves nothing: a restore with the same flags
+/// keeps it.
 struct ListingComparison {
     let revision: Int64
     private unowned let store: RecordingStore
@@ -57,7 +58,9 @@ struct ListingComparison {
     }
 
     private mutating func recordedState(of key: [UInt8]) throws -> KeyState? {
-        guard revision == store.committedRevision else { return try store.state(of: key, at: revision).map { KeyState($0) } }
+        guard revision == store.committedRevision else {
+            return try store.state(of: key, at: revision).map { KeyState($0) }
+        }
         return try stored.first(from: key).flatMap { $0.key == key ? $0.state : nil }
     }
 
@@ -69,7 +72,8 @@ struct ListingComparison {
             return
         }
         isContradicted =
-            listed.modified <= revision ? old != KeyState(listed) : old.created != listed.created || old.version >= listed.version
+            listed.modified <= revision
+            ? old != KeyState(listed) : old.created != listed.created || old.version >= listed.version
     }
 
     /// For a listing at the recorded revision.

@@ -3,7 +3,8 @@ import Synchronization
 
 /// Receives a watch while the recorder waits for its disk, and asks for the cluster's revision once a second.
 ///
-/// etcd sends a watcher that has fallen behind only 1,000 revisions every 100 ms, so the stream must not stall at each commit.
+/// etcd sends a watcher that has fallen behind only 1,000 revisions every 100 ms, so the stream must not stall at each
+/// commit.
 final class WatchFeed: Sendable {
     private struct State {
         var messages = Deque<[UInt8]>()
@@ -16,7 +17,9 @@ final class WatchFeed: Sendable {
     private let state = Mutex(State())
 
     /// Returns the tasks, which the caller cancels.
-    func start(_ source: EtcdSource, from revision: Int64, inFragments: Bool, status: RecorderStatus) -> [Task<Void, Never>] {
+    func start(_ source: EtcdSource, from revision: Int64, inFragments: Bool, status: RecorderStatus) -> [Task<
+        Void, Never
+    >] {
         let watch = spawn {
             // This renews an expired token, for which etcd would cancel the watch.
             _ = try await source.readHead()

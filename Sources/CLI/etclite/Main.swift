@@ -17,14 +17,17 @@ enum Main {
         // An ignored SIGCHLD is inherited, and makes the kernel discard the exit status of every child.
         signal(SIGCHLD, SIG_DFL)
         guard let arguments = ProcessArguments.all else {
-            StandardDescriptors.writeError("etclite: the command line is empty; pass the name of the program as its first word\n")
+            StandardDescriptors.writeError(
+                "etclite: the command line is empty; pass the name of the program as its first word\n")
             exit(1)
         }
         let environment = ProcessInfo.processInfo.environment
         switch InvokedProgram(firstArgument: arguments[0], searchPath: environment["PATH"] ?? "") {
         case .server: EtcliteServer.run(arguments: Array(arguments.dropFirst()), environment: environment)
         case .client:
-            exit(await runControlClient(arguments: arguments, environment: environment, extraCommands: InspectCommands.commands))
+            exit(
+                await runControlClient(
+                    arguments: arguments, environment: environment, extraCommands: InspectCommands.commands))
         case .recoveryTool where !Etcdutl.hasCommand(in: Array(arguments.dropFirst())):
             exit(await runRecoveryTool(arguments: Array(arguments.dropFirst())))
         case .recoveryTool, .etcdutl:

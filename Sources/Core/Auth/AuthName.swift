@@ -17,7 +17,8 @@ extension Array where Element == AuthName {
 }
 
 extension Array {
-    /// Binary search in an array sorted by `key`. Returns the index of the element named `name`, if any, and its insertion index.
+    /// Binary search in an array sorted by `key`. Returns the index of the element named `name`, if any, and its
+    /// insertion index.
     func binarySearch(for name: AuthName, by key: (Element) -> AuthName) -> (found: Int?, next: Int) {
         let next = partitioningIndex { !key($0).lexicographicallyPrecedes(name) }
         return (next < count && key(self[next]) == name ? next : nil, next)

@@ -1,5 +1,5 @@
-/// The client that requested a change, as stored in a log entry's `client` field: `127.0.0.1:4711`, or `alice@127.0.0.1:4711`
-/// with a user. A client on a Unix socket has the address `@`.
+/// The client that requested a change, as stored in a log entry's `client` field: `127.0.0.1:4711`, or
+/// `alice@127.0.0.1:4711` with a user. A client on a Unix socket has the address `@`.
 package struct Requester: Equatable, Sendable {
     /// The authenticated user name; nil if the request had no credentials or authentication was off.
     package var user: [UInt8]?

@@ -2,8 +2,8 @@ import MVCC
 import Members
 import V2Store
 
-/// The entry that a leader logs instead of a request that an alarm forbids: an empty entry with the request's number, and the
-/// alarm in `operation`. Every version applies it as a no-op.
+/// The entry that a leader logs instead of a request that an alarm forbids: an empty entry with the request's number,
+/// and the alarm in `operation`. Every version applies it as a no-op.
 package enum AlarmRejection {
     /// The raw values are stored (`log.operation`); never renumber.
     enum Operation: UInt8 {
@@ -13,8 +13,8 @@ package enum AlarmRejection {
 
     /// The entry to log for `payload` while `alarms` are raised: the payload itself if they allow it.
     ///
-    /// As in etcd, CORRUPT forbids every v3 write, and NOSPACE forbids puts, transactions that contain one, and lease grants.
-    /// NOSPACE also forbids v2 writes that add data.
+    /// As in etcd, CORRUPT forbids every v3 write, and NOSPACE forbids puts, transactions that contain one, and lease
+    /// grants. NOSPACE also forbids v2 writes that add data.
     package static func entry(for payload: EntryPayload, under alarms: [Member.Alarm]) -> EntryPayload {
         let v2 = CommandCodec.decode(payload)
         let v3 = MVCCCodec.decode(payload)
@@ -27,7 +27,8 @@ package enum AlarmRejection {
             return payload
         }
         return EntryPayload(
-            kind: .empty, operation: operation.rawValue, time: payload.time, client: payload.client, request: payload.request,
+            kind: .empty, operation: operation.rawValue, time: payload.time, client: payload.client,
+            request: payload.request,
             proposer: payload.proposer)
     }
 
@@ -70,7 +71,8 @@ extension Operation {
 }
 
 extension Command {
-    /// Whether the quota applies. Deletes free space, and a refresh only moves an expiration, so that locks survive a full store.
+    /// Whether the quota applies. Deletes free space, and a refresh only moves an expiration, so that locks survive a
+    /// full store.
     package var addsData: Bool {
         switch operation {
         case .set, .create, .createInOrder, .update, .compareAndSwap: !isRefresh

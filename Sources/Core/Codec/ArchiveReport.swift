@@ -37,7 +37,9 @@ package struct ArchiveReport: Equatable, Sendable {
         writer.write(destination)
         writer.write(isAvailable)
         writer.write(UInt8(receipts.count))
-        for receipt in receipts { for word in [UInt64(receipt.timeline), receipt.start, receipt.end] { writer.write(word) } }
+        for receipt in receipts {
+            for word in [UInt64(receipt.timeline), receipt.start, receipt.end] { writer.write(word) }
+        }
     }
 
     static func decode(from reader: inout ByteReader) -> ArchiveReport? {

@@ -1,7 +1,7 @@
 import Auth
 
-/// The payload layout that v2 and v3 auth entries share. The path is `/users/` or `/roles/` followed by the name, or empty. The
-/// value consists of `keyword text` lines (`TextLines`), so that it is readable in a SQLite shell.
+/// The payload layout that v2 and v3 auth entries share. The path is `/users/` or `/roles/` followed by the name, or
+/// empty. The value consists of `keyword text` lines (`TextLines`), so that it is readable in a SQLite shell.
 struct AuthPayload<Operation: RawRepresentable<UInt8>> {
     let operation: Operation
     let lines: ParsedLines
@@ -12,7 +12,8 @@ struct AuthPayload<Operation: RawRepresentable<UInt8>> {
     /// Returns nil if the payload has another kind or version, or an unknown operation or keyword.
     init?(_ payload: EntryPayload, kind: EntryKind, version: UInt8, keywords: Set<String>) {
         guard payload.kind == kind.rawValue, payload.version == version, payload.options.isEmpty,
-            let operation = Operation(rawValue: payload.operation), let lines = ParsedLines(payload.value, words: keywords)
+            let operation = Operation(rawValue: payload.operation),
+            let lines = ParsedLines(payload.value, words: keywords)
         else { return nil }
         self.operation = operation
         self.lines = lines

@@ -15,7 +15,8 @@ package struct ByteWriter: Sendable {
 
     mutating func write(_ flag: Bool) { bytes.append(flag ? 1 : 0) }
 
-    /// Writes an LEB128 varint: seven bits per byte, least significant first, with the high bit set on all but the last byte.
+    /// Writes an LEB128 varint: seven bits per byte, least significant first, with the high bit set on all but the last
+    /// byte.
     package mutating func writeVarint(_ value: UInt64) {
         var rest = value
         while rest >= 0x80 {

@@ -1,7 +1,7 @@
 import CCRC32C
 
-/// CRC-32C (Castagnoli, reflected polynomial 0x82F63B78; RFC 3720 §B.4). Uses the CPU's CRC instruction if available, and
-/// slicing-by-8 otherwise.
+/// CRC-32C (Castagnoli, reflected polynomial 0x82F63B78; RFC 3720 §B.4). Uses the CPU's CRC instruction if available,
+/// and slicing-by-8 otherwise.
 package struct CRC32C: Sendable {
     private var state: UInt32
 

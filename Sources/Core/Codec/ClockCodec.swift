@@ -6,7 +6,8 @@ import Raft
 package enum ClockCodec {
     package static func encode(step: Int64, ttlClockOffset: Int64, time: Int64, request: UInt64) -> EntryPayload {
         EntryPayload(
-            kind: .clock, path: Array("\(step)".utf8), value: Array("\(ttlClockOffset)".utf8), time: time, request: request)
+            kind: .clock, path: Array("\(step)".utf8), value: Array("\(ttlClockOffset)".utf8), time: time,
+            request: request)
     }
 
     /// Returns nil if the payload is not one that this version writes.

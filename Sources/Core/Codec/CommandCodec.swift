@@ -2,9 +2,9 @@ import V2Store
 
 /// Encodes a v2 store command as an entry payload, version 1.
 ///
-/// The operation, path and value have their own fields. `options` is empty if there is nothing else. Otherwise it is a flags byte
-/// followed by the flagged fields, in this order: TTL clock offset (word), expiration (word), previous value (string),
-/// previous index (varint), TTL (word).
+/// The operation, path and value have their own fields. `options` is empty if there is nothing else. Otherwise it is a
+/// flags byte followed by the flagged fields, in this order: TTL clock offset (word), expiration (word), previous value
+/// (string), previous index (varint), TTL (word).
 package enum CommandCodec {
     package static let version: UInt8 = 1
 

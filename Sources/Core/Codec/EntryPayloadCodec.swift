@@ -1,10 +1,10 @@
 import Raft
 
-/// The wire encoding of an entry payload: kind, version and operation (one byte each), path, value and options (strings), time
-/// (word), client (string), request, the proposer's member ID and its run (words).
+/// The wire encoding of an entry payload: kind, version and operation (one byte each), path, value and options
+/// (strings), time (word), client (string), request, the proposer's member ID and its run (words).
 enum EntryPayloadCodec {
-    /// The size of the shortest payload: three bytes, four empty strings and four words. It bounds the number of payloads that a
-    /// buffer can hold.
+    /// The size of the shortest payload: three bytes, four empty strings and four words. It bounds the number of
+    /// payloads that a buffer can hold.
     static let minBytes = 3 + 4 + 32
 
     static func encode(_ payload: EntryPayload, into writer: inout ByteWriter) {

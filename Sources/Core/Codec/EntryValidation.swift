@@ -4,8 +4,9 @@ import V2Store
 extension EntryPayload {
     /// Whether this version can apply the entry and read back what that stores.
     ///
-    /// An entry that fails this test must not reach the log: it would stop the member when it is applied, and again at every
-    /// start. A follower drops appends that contain one, so the test must accept everything that any release has proposed.
+    /// An entry that fails this test must not reach the log: it would stop the member when it is applied, and again at
+    /// every start. A follower drops appends that contain one, so the test must accept everything that any release has
+    /// proposed.
     package var isApplicable: Bool {
         switch EntryKind(rawValue: kind) {
         case .empty: true
@@ -27,8 +28,8 @@ extension EntryPayload {
 }
 
 extension TreePath {
-    /// Bound on length times depth, which is the memory that the ancestors of a path take. It is 256 times what a client may
-    /// propose, because old logs can hold paths from before `isWithinLimits`.
+    /// Bound on length times depth, which is the memory that the ancestors of a path take. It is 256 times what a
+    /// client may propose, because old logs can hold paths from before `isWithinLimits`.
     private static let maxAncestorBytes = 256 << 20
 
     /// The root, or non-empty segments that each follow a slash.

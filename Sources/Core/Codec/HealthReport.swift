@@ -1,6 +1,7 @@
 import Raft
 
-/// The message by which members learn whether another one could do their job better. Each sends it to all four times a second.
+/// The message by which members learn whether another one could do their job better. Each sends it to all four times a
+/// second.
 package struct HealthReport: Equatable, Sendable {
     /// False while the sender has a fault, is quarantined or is starting.
     package var isServing = true
@@ -15,8 +16,8 @@ package struct HealthReport: Equatable, Sendable {
     package var stateMilliseconds: UInt32 = 0
     /// The time for which the sender has known of a committed entry that it has not applied.
     package var lagMilliseconds: UInt32 = 0
-    /// The size of the largest store that the sender's disk allows, in bytes; 0 if it is unknown. It travels in the place of the
-    /// message's term, which 1.0 sets to 0 and does not read.
+    /// The size of the largest store that the sender's disk allows, in bytes; 0 if it is unknown. It travels in the
+    /// place of the message's term, which 1.0 sets to 0 and does not read.
     package var capacityBytes: UInt64 = 0
 
     package init() {}

@@ -20,7 +20,8 @@ package enum EntryKind: UInt8, Sendable {
 
 /// The content of a log entry: a kind, a version, and fields that are readable in a SQLite shell without this program.
 ///
-/// An unknown `kind` or `version` is not accepted from a peer (`isApplicable`), and stops a member that finds it in its log.
+/// An unknown `kind` or `version` is not accepted from a peer (`isApplicable`), and stops a member that finds it in its
+/// log.
 package struct EntryPayload: Equatable, Sendable {
     package var kind: UInt8
     package var version: UInt8
@@ -38,7 +39,8 @@ package struct EntryPayload: Equatable, Sendable {
         get { fields.options }
         set { fields = ByteFields(path, value, newValue, client) }
     }
-    /// The cluster's time of day at the proposal, in nanoseconds since 1970 UTC. It is the only time that apply may use.
+    /// The cluster's time of day at the proposal, in nanoseconds since 1970 UTC. It is the only time that apply may
+    /// use.
     package var time: Int64
     /// The address of the requesting client, such as `127.0.0.1:4711`. Empty for internal entries.
     package var client: [UInt8] {
@@ -50,8 +52,8 @@ package struct EntryPayload: Equatable, Sendable {
     package var proposer: Proposer
     private var fields: ByteFields
 
-    /// The byte arrays, boxed in one reference. A payload is copied about a dozen times between threads and peers, and each copy
-    /// retains every reference in it.
+    /// The byte arrays, boxed in one reference. A payload is copied about a dozen times between threads and peers, and
+    /// each copy retains every reference in it.
     private final class ByteFields: Equatable, Sendable {
         let path, value, options, client: [UInt8]
         let bytes: Int
@@ -112,8 +114,8 @@ package struct LogEntry: Equatable, Sendable {
 
     package var position: LogPosition { LogPosition(index: index, term: term) }
 
-    /// Returns the entry's chained checksum, given that of the previous entry. It is a CRC32C over all fields, so a missing row,
-    /// swapped rows or a flipped bit is detected at the first affected row.
+    /// Returns the entry's chained checksum, given that of the previous entry. It is a CRC32C over all fields, so a
+    /// missing row, swapped rows or a flipped bit is detected at the first affected row.
     package func checksum(after previous: UInt32) -> UInt32 {
         var crc = CRC32C(seed: previous)
         crc.update(index.value)
@@ -121,7 +123,8 @@ package struct LogEntry: Equatable, Sendable {
         crc.update(
             UInt64(payload.kind) | UInt64(payload.version) << 8 | UInt64(payload.operation) << 16
                 | UInt64(truncatingIfNeeded: payload.path.count) << 32)
-        crc.update(UInt64(truncatingIfNeeded: payload.value.count) | UInt64(truncatingIfNeeded: payload.options.count) << 32)
+        crc.update(
+            UInt64(truncatingIfNeeded: payload.value.count) | UInt64(truncatingIfNeeded: payload.options.count) << 32)
         crc.update(UInt64(bitPattern: payload.time))
         crc.update(payload.request)
         crc.update(payload.proposer.member.value)
@@ -134,8 +137,8 @@ package struct LogEntry: Equatable, Sendable {
     }
 }
 
-/// These helpers iterate by index. A `for entry in` loop would copy each entry, and so update a reference count that several
-/// threads share.
+/// These helpers iterate by index. A `for entry in` loop would copy each entry, and so update a reference count that
+/// several threads share.
 extension [LogEntry] {
     /// The total payload size.
     package var bytes: Int { bytes(indices) }

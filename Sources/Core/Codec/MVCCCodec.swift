@@ -76,13 +76,16 @@ package enum MVCCCodec {
             kind = isExpiry ? .expire : .revoke
             value = Array(leases.map(text(ofLease:)).joined(separator: [UInt8(ascii: "\n")]))
         case .checkpoint(let change):
-            let lines = change.deadlines.sorted { $0.key < $1.key }.map { text(ofLease: $0.key) + Array(" \($0.value)".utf8) }
+            let lines = change.deadlines.sorted { $0.key < $1.key }.map {
+                text(ofLease: $0.key) + Array(" \($0.value)".utf8)
+            }
             kind = .checkpoint
             path = Array("\(change.clock)".utf8)
             value = Array(lines.joined(separator: [UInt8(ascii: "\n")]))
         }
         return EntryPayload(
-            kind: .mvcc, version: version, operation: kind.rawValue, path: path, value: value, options: options, time: time,
+            kind: .mvcc, version: version, operation: kind.rawValue, path: path, value: value, options: options,
+            time: time,
             client: client,
             request: request)
     }
@@ -97,11 +100,16 @@ package enum MVCCCodec {
         else {
             return nil
         }
-        if kind == .put, payload.options.isEmpty { return .operation(.put(PutRequest(key: payload.path, value: payload.value))) }
+        if kind == .put, payload.options.isEmpty {
+            return .operation(.put(PutRequest(key: payload.path, value: payload.value)))
+        }
         var reader = OperationReader(payload)
         let command: MVCCCommand?
         switch kind {
-        case .put: command = reader.readRest(of: PutRequest(key: payload.path, value: payload.value)).map { .operation(.put($0)) }
+        case .put:
+            command = reader.readRest(of: PutRequest(key: payload.path, value: payload.value)).map {
+                .operation(.put($0))
+            }
         case .delete: command = reader.readDelete().map { .operation(.delete($0)) }
         case .range: command = reader.readRange().map { .operation(.range($0)) }
         case .txn: command = reader.readTxn(depth: 1).map { .operation(.txn($0)) }
@@ -122,7 +130,8 @@ package enum MVCCCodec {
         return reader.isAtEnd ? command : nil
     }
 
-    /// The places in `payload.options` of the values that a transaction may put, by key. `payload.value` is not among them.
+    /// The places in `payload.options` of the values that a transaction may put, by key. `payload.value` is not among
+    /// them.
     package static func valueRanges(in payload: EntryPayload) -> [[UInt8]: [Range<Int>]] {
         guard payload.kind == EntryKind.mvcc.rawValue, payload.operation == Kind.txn.rawValue else { return [:] }
         var reader = OperationReader(payload)
@@ -161,7 +170,8 @@ package enum MVCCCodec {
     }
 }
 
-/// Selects the key and value for the entry's `path` and `value` fields: those of the first put, or else the first key mentioned.
+/// Selects the key and value for the entry's `path` and `value` fields: those of the first put, or else the first key
+/// mentioned.
 private struct PrimaryKeyValue {
     private(set) var key: [UInt8]?
     private(set) var value: [UInt8]?

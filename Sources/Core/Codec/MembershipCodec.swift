@@ -1,8 +1,8 @@
 import Members
 import Raft
 
-/// Encodes a membership change as an entry payload, version 1. The path is `/` followed by the member's ID. The value consists of
-/// `keyword text` lines, so that it is readable in a SQLite shell.
+/// Encodes a membership change as an entry payload, version 1. The path is `/` followed by the member's ID. The value
+/// consists of `keyword text` lines, so that it is readable in a SQLite shell.
 package enum MembershipCodec {
     package static let version: UInt8 = 1
 
@@ -41,12 +41,12 @@ package enum MembershipCodec {
         }
     }
 
-    /// The `options` of a change that the leader has rejected. It goes through the log only to produce a response, and changes
-    /// nothing.
+    /// The `options` of a change that the leader has rejected. It goes through the log only to produce a response, and
+    /// changes nothing.
     private static let void: [UInt8] = [1]
 
-    /// Returns the change marked as void. Raft puts a configuration change into effect when it is appended, so a change that
-    /// would be rejected during apply must not look like one.
+    /// Returns the change marked as void. Raft puts a configuration change into effect when it is appended, so a change
+    /// that would be rejected during apply must not look like one.
     package static func voided(_ payload: EntryPayload) -> EntryPayload {
         var payload = payload
         payload.options = void
@@ -88,7 +88,8 @@ package enum MembershipCodec {
         if operation == .clusterVersion { return .clusterVersion(versionText) }
         if operation == .format { return Int(versionText).map { .format($0) } }
         guard payload.path.first == UInt8(ascii: "/"),
-            let id = MemberID(hex: String(decoding: payload.path.dropFirst(), as: UTF8.self)), id != .none || operation == .alarm
+            let id = MemberID(hex: String(decoding: payload.path.dropFirst(), as: UTF8.self)),
+            id != .none || operation == .alarm
         else { return nil }
         switch operation {
         case .add:

@@ -7,8 +7,8 @@ import MVCC
 ///     flags        a byte that says which fields follow
 ///     number       the bit pattern as a varint
 ///
-/// A put is key, value, flags. A delete and a range request are each range, flags. A transaction is three length-prefixed lists:
-/// the compares and the operations of both branches. Each operation is prefixed by its kind.
+/// A put is key, value, flags. A delete and a range request are each range, flags. A transaction is three
+/// length-prefixed lists: the compares and the operations of both branches. Each operation is prefixed by its kind.
 struct OperationWriter {
     private var writer = ByteWriter()
     /// The contents of the entry's `path` and `value` fields.
@@ -46,7 +46,9 @@ struct OperationWriter {
             writer.write(request.target.rawValue)
         }
         if flags.contains(.bounds) {
-            for bound in [request.minModified, request.maxModified, request.minCreated, request.maxCreated] { write(bound) }
+            for bound in [request.minModified, request.maxModified, request.minCreated, request.maxCreated] {
+                write(bound)
+            }
         }
     }
 
@@ -155,7 +157,8 @@ struct OperationReader {
     }
 
     mutating func readRange() -> RangeRequest? {
-        guard let range = readKeyRange(), let flags = reader.readByte().map(RangeFlags.init(rawValue:)), flags.isSubset(of: .all)
+        guard let range = readKeyRange(), let flags = reader.readByte().map(RangeFlags.init(rawValue:)),
+            flags.isSubset(of: .all)
         else { return nil }
         var request = RangeRequest(range)
         request.isKeysOnly = flags.contains(.keysOnly)

@@ -4,8 +4,9 @@ import Raft
 package enum PeerMessage: Equatable, Sendable {
     /// A Raft message. For an `append`, `payloads` correspond in order to its entries; otherwise it is empty.
     case raft(Message, payloads: [EntryPayload])
-    /// Proposals that a follower forwards to the leader of `term`. The leader accepts each sender's numbers only in sequence (see
-    /// `ForwardStream`), so a duplicate after a lost connection is harmless. The message is invalid in any later term.
+    /// Proposals that a follower forwards to the leader of `term`. The leader accepts each sender's numbers only in
+    /// sequence (see `ForwardStream`), so a duplicate after a lost connection is harmless. The message is invalid in
+    /// any later term.
     case forward(from: MemberID, to: MemberID, term: Term, number: UInt64, payloads: [EntryPayload])
     /// The leader of `term` has appended, or permanently rejected, all forwards up to `number`.
     case forwarded(from: MemberID, to: MemberID, term: Term, number: UInt64)

@@ -2,7 +2,8 @@ import Raft
 
 /// Decoding of peer messages. The input is untrusted, and anything malformed returns nil.
 extension PeerMessageCodec {
-    /// Decodes all messages from `start` to the end. Returns nil if any is not valid in this version, or if there are too many.
+    /// Decodes all messages from `start` to the end. Returns nil if any is not valid in this version, or if there are
+    /// too many.
     package static func decode(_ bytes: [UInt8], from start: Int = 0) -> [PeerMessage]? {
         var reader = ByteReader(bytes, from: start)
         var messages: [PeerMessage] = []
@@ -20,7 +21,8 @@ extension PeerMessageCodec {
         else { return nil }
         switch kind {
         case .stateReport: return StateReportCodec.decode(from: &reader).map { .stateReport(from: from, to: to, $0) }
-        case .health: return HealthReport(from: &reader, capacityBytes: term.value).map { .health(from: from, to: to, $0) }
+        case .health:
+            return HealthReport(from: &reader, capacityBytes: term.value).map { .health(from: from, to: to, $0) }
         case .forward:
             guard let number = reader.readVarint(), let payloads = readPayloads(from: &reader) else { return nil }
             return .forward(from: from, to: to, term: term, number: number, payloads: payloads)
@@ -30,7 +32,8 @@ extension PeerMessageCodec {
             guard let number = reader.readWord(), let lease = reader.readWord(), let renews = reader.readBool() else {
                 return nil
             }
-            return .leaseRequest(from: from, to: to, term: term, number: number, lease: Int64(bitPattern: lease), renews: renews)
+            return .leaseRequest(
+                from: from, to: to, term: term, number: number, lease: Int64(bitPattern: lease), renews: renews)
         case .leaseResponse:
             guard let number = reader.readWord(), let kind = reader.readByte(), let granted = reader.readWord(),
                 let remaining = reader.readWord()
@@ -115,8 +118,8 @@ extension PeerMessageCodec {
         return payloads
     }
 
-    /// Reads the length of a list whose elements take at least `minBytes` each. Returns nil if the input is too short for them,
-    /// so that a false count cannot cause a large allocation.
+    /// Reads the length of a list whose elements take at least `minBytes` each. Returns nil if the input is too short
+    /// for them, so that a false count cannot cause a large allocation.
     private static func readCount(from reader: inout ByteReader, minBytes: Int) -> Int? {
         guard let count = reader.readVarint(), count <= UInt64(maxEntries), Int(count) <= reader.remaining / minBytes
         else { return nil }

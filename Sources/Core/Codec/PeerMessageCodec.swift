@@ -1,12 +1,12 @@
 import Raft
 
-/// The wire encoding of peer messages, version 1. A message starts with a version byte and a kind byte, followed by the sender
-/// and the receiver (words). The rest depends on the kind: terms, indexes and counts are varints, and random-looking numbers are
-/// words. Messages are concatenated without separators.
+/// The wire encoding of peer messages, version 1. A message starts with a version byte and a kind byte, followed by the
+/// sender and the receiver (words). The rest depends on the kind: terms, indexes and counts are varints, and
+/// random-looking numbers are words. Messages are concatenated without separators.
 package enum PeerMessageCodec {
     package static let version: UInt8 = 1
-    /// The maximum number of entries or payloads in one message, for both encoding and decoding. Small entries take several times
-    /// their encoded size in memory, and a peer must not control how much memory is allocated.
+    /// The maximum number of entries or payloads in one message, for both encoding and decoding. Small entries take
+    /// several times their encoded size in memory, and a peer must not control how much memory is allocated.
     package static let maxEntries = 1 << 16
     /// The maximum number of messages decoded from one buffer, for the same reason.
     package static let maxMessages = 1 << 16
@@ -43,7 +43,8 @@ package enum PeerMessageCodec {
         case remove = 3
     }
 
-    /// Upper bounds on the size of a message without its entries, and on the size of an entry beyond `EntryPayload.size`.
+    /// Upper bounds on the size of a message without its entries, and on the size of an entry beyond
+    /// `EntryPayload.size`.
     package static let maxMessageOverhead = 128
     package static let maxEntryOverhead = 64
 
@@ -73,7 +74,8 @@ package enum PeerMessageCodec {
 
     /// - Precondition: `canEncode(message)`, and the entries of an append follow `previous` without a gap.
     package static func encode(_ message: PeerMessage, into writer: inout ByteWriter) {
-        precondition(canEncode(message), "the peer message has too many entries, or its entries and payloads do not match")
+        precondition(
+            canEncode(message), "the peer message has too many entries, or its entries and payloads do not match")
         switch message {
         case .raft(let message, let payloads): encode(message, payloads, into: &writer)
         case .stateReport(let from, let to, let report):

@@ -1,7 +1,8 @@
 import Raft
 import V2Store
 
-/// A fixed-size summary of a member's state after it applied one entry. Members that applied the same log have equal digests.
+/// A fixed-size summary of a member's state after it applied one entry. Members that applied the same log have equal
+/// digests.
 ///
 /// Members of different versions compare digests, so the way a field is computed never changes.
 package struct StateDigest: Equatable, Sendable {
@@ -26,7 +27,8 @@ package struct StateDigest: Equatable, Sendable {
         let parts: [(name: String, isEqual: Bool)] = [
             ("log term", position.term == other.position.term), ("revision", revision == other.revision),
             ("compaction revision", compacted == other.compacted), ("v2 index", keysIndex == other.keysIndex),
-            ("keys", keys == other.keys), ("leases", leases == other.leases), ("users and roles", access == other.access),
+            ("keys", keys == other.keys), ("leases", leases == other.leases),
+            ("users and roles", access == other.access),
             ("membership", members == other.members),
         ]
         return parts.filter { !$0.isEqual }.map(\.name)
@@ -72,8 +74,8 @@ package struct StateReport: Equatable, Sendable {
     }
 }
 
-/// A `StateReport` as bytes: the status, the number of digests and `isChecked` (a byte each), the incarnation, then ten words
-/// for each digest, the number of archive reports (a byte), and those.
+/// A `StateReport` as bytes: the status, the number of digests and `isChecked` (a byte each), the incarnation, then ten
+/// words for each digest, the number of archive reports (a byte), and those.
 enum StateReportCodec {
     private static let wordsPerDigest = 10
 
@@ -90,7 +92,8 @@ enum StateReportCodec {
         for digest in report.digests {
             let words: [UInt64] = [
                 digest.position.index.value, digest.position.term.value, UInt64(bitPattern: digest.revision),
-                UInt64(bitPattern: digest.compacted), digest.keysIndex, digest.keys.high, digest.keys.low, digest.leases,
+                UInt64(bitPattern: digest.compacted), digest.keysIndex, digest.keys.high, digest.keys.low,
+                digest.leases,
                 digest.access, digest.members,
             ]
             for word in words { writer.write(word) }

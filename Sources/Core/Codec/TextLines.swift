@@ -1,5 +1,5 @@
-/// Builds `keyword text` lines, for entry values that should be readable in a SQLite shell. In the text, `\n` escapes a line
-/// break and `\\` a backslash.
+/// Builds `keyword text` lines, for entry values that should be readable in a SQLite shell. In the text, `\n` escapes a
+/// line break and `\\` a backslash.
 struct TextLines {
     private(set) var bytes: [UInt8] = []
 

@@ -35,14 +35,16 @@ package enum V2AuthCodec {
         static let revokeRead = "revoke-read"
         static let revokeWrite = "revoke-write"
         static let all: Set = [
-            password, roles, role, grantRole, revokeRole, reads, read, writes, write, grant, grantRead, grantWrite, revoke,
+            password, roles, role, grantRole, revokeRole, reads, read, writes, write, grant, grantRead, grantWrite,
+            revoke,
             revokeRead, revokeWrite,
         ]
     }
 
     // MARK: Encoding
 
-    package static func encode(_ command: V2AuthCommand, time: Int64, client: [UInt8], request: UInt64) -> EntryPayload {
+    package static func encode(_ command: V2AuthCommand, time: Int64, client: [UInt8], request: UInt64) -> EntryPayload
+    {
         var lines = TextLines()
         let (operation, path): (Operation, AuthName)
         switch command {

@@ -38,7 +38,8 @@ package enum V3AuthCodec {
         (.read, AuthName("read".utf8)), (.write, AuthName("write".utf8)), (.readWrite, AuthName("readwrite".utf8)),
     ]
 
-    package static func encode(_ command: V3AuthCommand, time: Int64, client: [UInt8], request: UInt64) -> EntryPayload {
+    package static func encode(_ command: V3AuthCommand, time: Int64, client: [UInt8], request: UInt64) -> EntryPayload
+    {
         var lines = TextLines()
         let (operation, path): (Operation, AuthName)
         switch command {
@@ -123,7 +124,8 @@ package enum V3AuthCodec {
         case .addRole: return role.map { .addRole($0) }
         case .deleteRole: return role.map { .deleteRole($0) }
         case .grantRange:
-            guard let role, let range = parsed.range, let acts = acts.first(where: { $0.1 == parsed[Keyword.acts] })?.0 else {
+            guard let role, let range = parsed.range, let acts = acts.first(where: { $0.1 == parsed[Keyword.acts] })?.0
+            else {
                 return nil
             }
             return .grantRange(RangePermission(acts, range), to: role)

@@ -1,4 +1,5 @@
-/// The state of a member's history and archive, for `/metrics`. Times are in nanoseconds since 1970 UTC; counts are since the process started.
+/// The state of a member's history and archive, for `/metrics`. Times are in nanoseconds since 1970 UTC; counts are
+/// since the process started.
 package struct ArchiverStatus: Equatable, Sendable {
     /// The archive directory or the archive command.
     package struct Destination: Equatable, Sendable {
@@ -9,7 +10,8 @@ package struct ArchiverStatus: Equatable, Sendable {
         package var time: Int64 = 0
         /// The newest base snapshot that has arrived; 0 if none has.
         package var baseIndex: UInt64 = 0
-        /// The nanoseconds for which the oldest entry or base snapshot that has not arrived has waited; 0 if there is none.
+        /// The nanoseconds for which the oldest entry or base snapshot that has not arrived has waited; 0 if there is
+        /// none.
         package var lag: Int64 = 0
         /// Whether it has a base snapshot, or the first entry, and all entries from there to `index`.
         package var isRestorable = false

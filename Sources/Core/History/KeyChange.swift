@@ -13,14 +13,15 @@ package struct KeySelection: Equatable, Sendable {
     package var range: KeyRange
     /// The v2 directory to which the selection is limited.
     package let subtree: [UInt8]?
-    /// Sorted, disjoint ranges to which scans are confined; nil for no limit. For v2, each is a single path or a prefix.
+    /// Sorted, disjoint ranges to which scans are confined; nil for no limit. For v2, each is a single path or a
+    /// prefix.
     package var permitted: [KeyRange]?
 
     package init(_ space: KeySpace, _ range: KeyRange) {
         self.space = space
         self.range = range
         subtree = nil
-     }
+    }
 
     /// The keys that begin with `prefix`.
     package init(_ space: KeySpace, prefix: [UInt8]) {
@@ -82,7 +83,8 @@ package struct KeyState: Hashable, Sendable {
     package private(set) var ttlClockOffset: Int64 = 0
 
     package init(
-        value: [UInt8], created: Int64, modified: Int64, version: Int64 = 0, lease: Int64 = 0, isDirectory: Bool = false,
+        value: [UInt8], created: Int64, modified: Int64, version: Int64 = 0, lease: Int64 = 0,
+        isDirectory: Bool = false,
         expiration: Int64? = nil
     ) {
         self.value = value
@@ -96,7 +98,8 @@ package struct KeyState: Hashable, Sendable {
 
     package init(_ state: KeyValue) {
         self.init(
-            value: state.value, created: state.created, modified: state.modified, version: state.version, lease: state.lease)
+            value: state.value, created: state.created, modified: state.modified, version: state.version,
+            lease: state.lease)
     }
 
     /// `expiration` in nanoseconds since 1970 UTC.
@@ -110,7 +113,8 @@ package struct KeyState: Hashable, Sendable {
 
     /// Whether the two states differ at most in their counters.
     package func hasSameContents(as other: KeyState) -> Bool {
-        value == other.value && lease == other.lease && isDirectory == other.isDirectory && expiration == other.expiration
+        value == other.value && lease == other.lease && isDirectory == other.isDirectory
+            && expiration == other.expiration
     }
 }
 
@@ -182,7 +186,7 @@ package struct KeyDifference: Equatable, Sendable {
     package init(before: KeyState?, last: KeyChange) {
         self.before = before
         self.last = last
-     }
+    }
 
     package var key: [UInt8] { last.key }
     package var after: KeyState? { last.after }

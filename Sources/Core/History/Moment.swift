@@ -38,7 +38,7 @@ package struct RetainedWindow: Codable, Equatable, Sendable {
     package init(start: HistoryPosition, end: HistoryPosition) {
         self.start = start
         self.end = end
-     }
+    }
 
     /// Whether the state at `index` can be reconstructed.
     package func contains(_ index: UInt64) -> Bool { start.index <= index && index <= end.index }
@@ -49,7 +49,8 @@ package struct RetainedWindow: Codable, Equatable, Sendable {
         case .index(let index): start.index > index
         case .revision(let revision): start.revision(of: space) > revision
         // The state that an import starts from has no time.
-        case .time(let time): start.time == 0 ? start.index > 0 && (end.time == 0 || end.time > time) : start.time > time
+        case .time(let time):
+            start.time == 0 ? start.index > 0 && (end.time == 0 || end.time > time) : start.time > time
         }
     }
 }
@@ -74,7 +75,7 @@ package struct DifferencePage: Equatable, Sendable {
     package init(differences: [KeyDifference] = [], next: [UInt8]? = nil) {
         self.differences = differences
         self.next = next
-     }
+    }
 }
 
 /// A place in the sequence of the selected changes.
@@ -87,7 +88,7 @@ package struct ChangeCursor: Equatable, Sendable {
     package init(after: UInt64, skip: Int = 0) {
         self.after = after
         self.skip = skip
-     }
+    }
 }
 
 /// The size of a page. A page has at least one item, whatever its size.
@@ -98,7 +99,7 @@ package struct PageLimit: Sendable {
     package init(items: Int = 1000, bytes: Int = 4 << 20) {
         self.items = max(1, items)
         self.bytes = bytes
-     }
+    }
 }
 
 extension [RetainedWindow] {

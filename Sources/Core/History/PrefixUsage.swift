@@ -10,7 +10,7 @@ package struct UsageReport: Equatable, Sendable {
         package init(keys: Int64 = 0, bytes: Int64 = 0) {
             self.keys = keys
             self.bytes = bytes
-         }
+        }
 
         package mutating func add(_ other: Amount) {
             keys = Int64(clamping: Int128(keys) + Int128(other.keys))
@@ -35,8 +35,9 @@ package struct UsageReport: Equatable, Sendable {
 
 /// Sums keys and bytes by the path components that follow a prefix, in bounded memory.
 ///
-/// If the keys are added in key order, a group is complete when the next one starts, so the largest groups are exact however many
-/// small ones are dropped. In another order, a part of a group may be counted as `other` once there are more than `maxGroups`.
+/// If the keys are added in key order, a group is complete when the next one starts, so the largest groups are exact
+/// however many small ones are dropped. In another order, a part of a group may be counted as `other` once there are
+/// more than `maxGroups`.
 package struct PrefixUsage: Sendable {
     /// Longer group names are cut, so that huge keys cannot exhaust memory.
     private static let maxNameBytes = 1024
@@ -79,7 +80,8 @@ package struct PrefixUsage: Sendable {
             }
         }
         groups.sort {
-            $0.amount.bytes != $1.amount.bytes ? $0.amount.bytes > $1.amount.bytes : $0.prefix.compareBytes(to: $1.prefix) < 0
+            $0.amount.bytes != $1.amount.bytes
+                ? $0.amount.bytes > $1.amount.bytes : $0.prefix.compareBytes(to: $1.prefix) < 0
         }
         let other = groups.dropFirst(maxGroups).reduce(into: usage.other) { $0.add($1.amount) }
         return UsageReport(prefix: usage.prefix, groups: Array(groups.prefix(maxGroups)), other: other)

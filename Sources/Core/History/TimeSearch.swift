@@ -10,7 +10,7 @@ package struct ClockStep: Equatable, Sendable {
         self.index = index
         self.time = time
         self.size = size
-     }
+    }
 }
 
 /// The reason why a time names no single state, and the states to choose from.
@@ -28,24 +28,27 @@ package struct UnclearTime: Equatable, Codable, Sendable {
     package init(_ reason: Reason, choices: [UInt64]) {
         self.reason = reason
         self.choices = choices
-     }
+    }
 }
 
 /// Resolves a time to a log index, for all commands and sources. See "Naming a moment" in docs/history.md.
 ///
-/// A step does not tell since when the clock was wrong. The entries are therefore read twice: with their recorded times, and with
-/// the later steps added. A time is accepted if the clock passes it once, at the same entry, in all readings. Each reading corrects
-/// the times between a step and its reversal (`ClockExcursion`), which would otherwise spoil every time that the clock jumped over.
+/// A step does not tell since when the clock was wrong. The entries are therefore read twice: with their recorded
+/// times, and with the later steps added. A time is accepted if the clock passes it once, at the same entry, in all
+/// readings. Each reading corrects the times between a step and its reversal (`ClockExcursion`), which would otherwise
+/// spoil every time that the clock jumped over.
 package struct TimeSearch {
     /// An amount to add to the times of some entries.
     private typealias Correction = (indexes: Range<UInt64>, size: Int128)
 
     private static let second: Int128 = 1_000_000_000
-    /// A proposal keeps its time while it waits for a leader, so entries may be out of order by this much without a step.
+    /// A proposal keeps its time while it waits for a leader, so entries may be out of order by this much without a
+    /// step.
     private static let maxDisorder = 10 * second
     /// Steps that add up to less, such as a leap second, cast no doubt.
     static let minCorrection = 2 * second
-    /// How long a clock is suspected of having been wrong before a step. Without a bound, one step would spoil a whole archive.
+    /// How long a clock is suspected of having been wrong before a step. Without a bound, one step would spoil a whole
+    /// archive.
     package static let maxDoubt = 86_400 * second
     /// How long after its last entry an archive or a backup is taken to be current.
     private static let maxTimePastEnd = 600 * second
@@ -61,7 +64,8 @@ package struct TimeSearch {
     private var lastTime: Int128?
     /// The distance between the times on both sides of the last crossing.
     private var rise: Int128 = 0
-    /// The distance by which the clock has fallen back since; nil if it has not, or if no step is recorded that explains it.
+    /// The distance by which the clock has fallen back since; nil if it has not, or if no step is recorded that
+    /// explains it.
     private var fall: Int128?
     private var hasEarlierEntry = false
     /// Whether a window starts with keys whose changes have no record, as after an import.
@@ -110,11 +114,14 @@ package struct TimeSearch {
         let choices = found.compactMap { $0 }.sorted()
         guard found.count == 1 else { throw .unclearTime(UnclearTime(.ambiguous, choices: choices)) }
         if !hasEarlierEntry, readings[0].hasUnrecordedPast { return nil }
-        guard hasEarlierEntry || choices.isEmpty else { throw .unclearTime(UnclearTime(.beforeFirstEntry, choices: choices)) }
+        guard hasEarlierEntry || choices.isEmpty else {
+            throw .unclearTime(UnclearTime(.beforeFirstEntry, choices: choices))
+        }
         return choices.first
     }
 
-    /// Throws for a time long after the end of an archive or a backup, which cannot tell an idle cluster from missing entries.
+    /// Throws for a time long after the end of an archive or a backup, which cannot tell an idle cluster from missing
+    /// entries.
     package static func require(_ time: Int64, isNear end: HistoryPosition) throws(HistoryError) {
         guard time < .max, Int128(time) - Int128(end.time) > maxTimePastEnd else { return }
         throw .unclearTime(UnclearTime(.pastEnd, choices: [end.index]))
@@ -140,7 +147,8 @@ package struct TimeSearch {
 
     package mutating func addEntry(_ index: UInt64, time: Int64) { add(index, time, previous: max(index, 1) - 1) }
 
-    /// Adds the entries after `start` and up to `end` by the range of their times. Returns false if they must be added one by one.
+    /// Adds the entries after `start` and up to `end` by the range of their times. Returns false if they must be added
+    /// one by one.
     package mutating func addEntries(after start: UInt64, upTo end: UInt64, minTime: Int64, maxTime: Int64) -> Bool {
         guard !steps.contains(where: { $0.index > start && $0.index <= end }),
             peak == nil ? corrected(maxTime, at: end) <= time : corrected(minTime, at: end) > time
@@ -166,8 +174,8 @@ package struct TimeSearch {
 
     /// Of two crossings with a fall between them, drops the one that is only a jump as large as that fall.
     ///
-    /// No step tells of such a jump if a member starts with a clock that is ahead, which looks like a downtime, or if an entry was
-    /// proposed just before a step and logged after it.
+    /// No step tells of such a jump if a member starts with a clock that is ahead, which looks like a downtime, or if
+    /// an entry was proposed just before a step and logged after it.
     private mutating func addCrossing(after previous: UInt64?, to entry: (index: UInt64, time: Int128)) {
         // Before the first entry the clock may have shown anything, whereas it ran on during a gap.
         let newRise = lastTime.map { previous == nil ? 0 : entry.time - $0 } ?? .max
@@ -192,7 +200,8 @@ package struct TimeSearch {
 }
 
 extension HistoryError {
-    /// The empty state of a new cluster, if a time lies before that. A listing of changes may start there, since it omits nothing.
+    /// The empty state of a new cluster, if a time lies before that. A listing of changes may start there, since it
+    /// omits nothing.
     package var initialIndex: UInt64? {
         guard case .unclearTime(let unclear) = self, unclear.reason == .beforeFirstEntry else { return nil }
         return unclear.choices.first

@@ -1,7 +1,7 @@
 /// Evaluates the compares of one transaction in steps.
 ///
-/// A compare must hold for every key in its range. If there is no such key, it is evaluated on a key with all-zero fields and no
-/// value.
+/// A compare must hold for every key in its range. If there is no such key, it is evaluated on a key with all-zero
+/// fields and no value.
 struct CompareCursor {
     private var compares: ArraySlice<Compare>
     /// The rest of the first compare's range, if it was interrupted.

@@ -17,8 +17,8 @@ package struct KeyRange: Hashable, Sendable {
         self.end = end
     }
 
-    /// Creates a range from its wire form: an empty `rangeEnd` means only `key`, and a single zero byte means all keys from `key`
-    /// on.
+    /// Creates a range from its wire form: an empty `rangeEnd` means only `key`, and a single zero byte means all keys
+    /// from `key` on.
     package init(key: [UInt8], rangeEnd: [UInt8]) {
         start = key
         end = rangeEnd.isEmpty ? .single : rangeEnd == [0] ? .open : .before(rangeEnd)
@@ -61,7 +61,8 @@ package struct KeyRange: Hashable, Sendable {
     /// The keys that both ranges contain; nil if there are none.
     package func intersection(_ other: KeyRange) -> KeyRange? {
         let end = [upperBound, other.upperBound].compactMap { $0 }.min { $0.compareBytes(to: $1) < 0 }
-        let common = KeyRange(start.compareBytes(to: other.start) < 0 ? other.start : start, end.map { .before($0) } ?? .open)
+        let common = KeyRange(
+            start.compareBytes(to: other.start) < 0 ? other.start : start, end.map { .before($0) } ?? .open)
         return common.isEmpty ? nil : common
     }
 

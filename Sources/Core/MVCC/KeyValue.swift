@@ -16,8 +16,9 @@ package struct KeyValue: Equatable, Sendable {
     package var bytes: Int { key.count + value.count + Self.overheadBytes }
     static var overheadBytes: Int { 128 }
 
-    package init(key: [UInt8], value: [UInt8] = [], created: Int64 = 0, modified: Int64 = 0, version: Int64 = 0, lease: Int64 = 0)
-    {
+    package init(
+        key: [UInt8], value: [UInt8] = [], created: Int64 = 0, modified: Int64 = 0, version: Int64 = 0, lease: Int64 = 0
+    ) {
         self.key = key
         self.value = value
         self.created = created

@@ -8,7 +8,8 @@ package struct BorrowedKeyValue {
     package let lease: Int64
 
     package init(
-        key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer, created: Int64, modified: Int64, version: Int64, lease: Int64
+        key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer, created: Int64, modified: Int64, version: Int64,
+        lease: Int64
     ) {
         self.key = key
         self.value = value
@@ -26,7 +27,9 @@ extension KeyValue {
             version: state.version, lease: state.lease)
     }
 
-    package func withBorrowed<Value, Failure>(_ body: (BorrowedKeyValue) throws(Failure) -> Value) throws(Failure) -> Value {
+    package func withBorrowed<Value, Failure>(_ body: (BorrowedKeyValue) throws(Failure) -> Value) throws(Failure)
+        -> Value
+    {
         try key.withUnsafeBufferPointer { (key) throws(Failure) in
             try value.withUnsafeBufferPointer { (value) throws(Failure) in
                 try body(
@@ -101,7 +104,8 @@ package struct KeyValueList: Equatable, Sendable {
         offset = value + header.valueBytes
         return BorrowedKeyValue(
             key: UnsafeRawBufferPointer(rebasing: bytes[key..<value]),
-            value: UnsafeRawBufferPointer(rebasing: bytes[value..<offset]), created: header.created, modified: header.modified,
+            value: UnsafeRawBufferPointer(rebasing: bytes[value..<offset]), created: header.created,
+            modified: header.modified,
             version: header.version, lease: header.lease)
     }
 }

@@ -1,7 +1,7 @@
 /// The deletion of a range, or of the keys of a lease, that was too large to report as one event per key.
 ///
-/// Whether a deletion is large differs between members and changes no state and no response. The history has its events like any
-/// others.
+/// Whether a deletion is large differs between members and changes no state and no response. The history has its events
+/// like any others.
 package struct LargeDeletion: Equatable, Sendable {
     package enum Target: Equatable, Sendable {
         case range(KeyRange)

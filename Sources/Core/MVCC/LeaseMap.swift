@@ -2,8 +2,9 @@ import Algorithms
 
 /// A map from lease IDs to values, ordered by ID: a sorted array in chunks.
 ///
-/// With a million leases a `Dictionary` takes twice the memory, is slow to fill, and stalls its thread whenever it grows. Here
-/// IDs in ascending order are appended, and a change moves at most one chunk. A copy shares the chunks that neither side changes.
+/// With a million leases a `Dictionary` takes twice the memory, is slow to fill, and stalls its thread whenever it
+/// grows. Here IDs in ascending order are appended, and a change moves at most one chunk. A copy shares the chunks that
+/// neither side changes.
 ///
 /// Other modules specialise the inlinable members only if the type itself is usable from inline code.
 @usableFromInline

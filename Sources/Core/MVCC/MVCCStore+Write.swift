@@ -22,7 +22,9 @@ extension MVCCStore {
         case .put(let request):
             // As in etcd, a plain put checks the lease first, whereas a put in a transaction checks the key first.
             if request.lease != 0, table.grantedTTL(ofLease: request.lease) == nil { return .failure(.leaseNotFound) }
-            if request.keepsValue || request.keepsLease, try table.state(of: request.key, at: nil, withValue: false) == nil {
+            if request.keepsValue || request.keepsLease,
+                try table.state(of: request.key, at: nil, withValue: false) == nil
+            {
                 return .failure(.keyNotFound)
             }
         case .txn(let txn):
@@ -35,8 +37,8 @@ extension MVCCStore {
         return .success(try perform(operation, &none, &changes))
     }
 
-    /// Evaluates all compares against the state before the transaction. Nested transactions do not see the writes of the outer
-    /// one.
+    /// Evaluates all compares against the state before the transaction. Nested transactions do not see the writes of
+    /// the outer one.
     private func chooseBranches(_ txn: Txn, _ branches: inout Branches) throws(Table.Failure) {
         var compares = CompareCursor(txn)
         let succeeds = try compares.advance(table, at: nil) == true
@@ -44,7 +46,8 @@ extension MVCCStore {
         for case .txn(let inner) in succeeds ? txn.success : txn.failure { try chooseBranches(inner, &branches) }
     }
 
-    /// Validates a transaction before any of it is applied, so that no rollback is needed. Puts are checked first, as in etcd.
+    /// Validates a transaction before any of it is applied, so that no rollback is needed. Puts are checked first, as
+    /// in etcd.
     private func txnError(of txn: Txn, _ branches: Branches) throws(Table.Failure) -> MVCCError? {
         var branches = branches
         var rangeError = MVCCError?.none
@@ -81,11 +84,13 @@ extension MVCCStore {
     }
 
     /// Executes an operation that has been validated.
-    mutating func perform(_ operation: Operation, _ branches: inout Branches, _ changes: inout Changes) throws(Table.Failure)
+    mutating func perform(_ operation: Operation, _ branches: inout Branches, _ changes: inout Changes) throws(Table
+        .Failure)
         -> OperationResult
     {
         switch operation {
-        case .range(let request): return .range(changes.wantsRanges ? try readRange(request, &changes.allowance) : RangeResult())
+        case .range(let request):
+            return .range(changes.wantsRanges ? try readRange(request, &changes.allowance) : RangeResult())
         case .put(let request): return .put(previous: try put(request, &changes))
         case .delete(let request):
             guard !request.range.isEmpty else { return .deleted(count: 0, previous: []) }
@@ -111,7 +116,9 @@ extension MVCCStore {
     }
 
     /// The result is incomplete, and must be discarded, if `allowance` is exceeded afterwards.
-    private func readRange(_ request: RangeRequest, _ allowance: inout ResponseAllowance) throws(Table.Failure) -> RangeResult {
+    private func readRange(_ request: RangeRequest, _ allowance: inout ResponseAllowance) throws(Table.Failure)
+        -> RangeResult
+    {
         var cursor = RangeCursor(request, at: nil)
         var result = RangeResult()
         while !cursor.isFinished, !allowance.isExceeded {
@@ -152,8 +159,11 @@ extension MVCCStore {
     }
 
     /// - Returns: The number of deleted keys; nil if they are few and have not been deleted.
-    mutating func deleteIfLarge(_ target: LargeDeletion.Target, _ changes: inout Changes) throws(Table.Failure) -> Int64? {
-        guard let deletion = try table.deleteIfLarge(target, at: changes.revision, withValues: changes.wantsPrevious) else {
+    mutating func deleteIfLarge(_ target: LargeDeletion.Target, _ changes: inout Changes) throws(Table.Failure)
+        -> Int64?
+    {
+        guard let deletion = try table.deleteIfLarge(target, at: changes.revision, withValues: changes.wantsPrevious)
+        else {
             return nil
         }
         changes.largeDeletions.append(deletion)

@@ -1,18 +1,20 @@
 /// The MVCC store of the v3 API: defines what each command changes, rejects and reports, as in etcd.
 ///
-/// The result depends only on the table, the revisions and the command, so all members that apply the same log have the same
-/// store. Malformed requests (an empty key, a duplicate key in a transaction) are rejected before they get here. If the table
-/// throws, a change may be partly written; the table's owner must roll it back, or stop, before it uses the store again.
+/// The result depends only on the table, the revisions and the command, so all members that apply the same log have the
+/// same store. Malformed requests (an empty key, a duplicate key in a transaction) are rejected before they get here.
+/// If the table throws, a change may be partly written; the table's owner must roll it back, or stop, before it uses
+/// the store again.
 package struct MVCCStore<Table: MVCCTable> {
     package var table: Table
     /// The revision of the last change; 1 for a new store.
     package private(set) var current: Int64
     /// The compaction revision: reads at earlier revisions are rejected. 0 before the first compaction.
     package private(set) var compacted: Int64
-    /// The revisions that a restore skipped. They had other contents in the old cluster, so reads at them are rejected too.
+    /// The revisions that a restore skipped. They had other contents in the old cluster, so reads at them are rejected
+    /// too.
     package let skipped: Range<Int64>
-    /// The size of the values that a transaction may keep (`keepsValue`) before its last one. They are all copied to memory.
-    /// It decides which entries are rejected, so it is part of the log's format.
+    /// The size of the values that a transaction may keep (`keepsValue`) before its last one. They are all copied to
+    /// memory. It decides which entries are rejected, so it is part of the log's format.
     package var maxKeptBytes = 16 << 20
 
     package init(table: Table, current: Int64 = 1, compacted: Int64 = 0, skipped: Range<Int64> = 0..<0) {
@@ -47,13 +49,13 @@ package struct MVCCStore<Table: MVCCTable> {
         package var largeDeletions: [LargeDeletion] = []
     }
 
-    /// Applies one command. A rejected command changes nothing. A command that changes keys advances the revision by one,
-    /// regardless of how many keys it changes; only a revoke uses one revision per lease.
+    /// Applies one command. A rejected command changes nothing. A command that changes keys advances the revision by
+    /// one, regardless of how many keys it changes; only a revoke uses one revision per lease.
     ///
     /// - Parameters:
     ///   - wantsPrevious: Whether events include the previous states, with values.
-    ///   - wantsRanges: Whether a client waits for the response. If not, its ranges and previous states are skipped; they change
-    ///     nothing.
+    ///   - wantsRanges: Whether a client waits for the response. If not, its ranges and previous states are skipped;
+    ///     they change nothing.
     ///   - maxResponseBytes: The limit for the response, and for the previous values of events. Later events have none.
     package mutating func apply(
         _ command: MVCCCommand, wantsPrevious: Bool = false, wantsRanges: Bool = true, maxResponseBytes: Int = .max
@@ -86,7 +88,8 @@ package struct MVCCStore<Table: MVCCTable> {
                 revoked.append(lease)
             }
             return Applied(
-                outcome: revoked.isEmpty ? .failure(.leaseNotFound) : .success(.revoked(leases: revoked)), events: changes.events,
+                outcome: revoked.isEmpty ? .failure(.leaseNotFound) : .success(.revoked(leases: revoked)),
+                events: changes.events,
                 largeDeletions: changes.largeDeletions)
         case .checkpoint(var change):
             change.deadlines = change.deadlines.filter { table.grantedTTL(ofLease: $0.key) != nil }

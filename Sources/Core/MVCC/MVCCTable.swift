@@ -1,5 +1,5 @@
-/// The storage behind an `MVCCStore`: keys, their revisions and leases. Tests use memory; the server uses write buffers over
-/// SQLite. A table never yields.
+/// The storage behind an `MVCCStore`: keys, their revisions and leases. Tests use memory; the server uses write buffers
+/// over SQLite. A table never yields.
 package protocol MVCCTable: MVCCView {
     /// - Parameter old: The key's current state as returned by `state(of:)`, possibly without its value.
     mutating func put(_ state: KeyValue, over old: KeyValue?) throws(Failure)
@@ -10,8 +10,8 @@ package protocol MVCCTable: MVCCView {
     /// - Parameter withValues: Whether deleting them one by one would load their values.
     mutating func deleteIfLarge(_ target: LargeDeletion.Target, at revision: Int64, withValues: Bool) throws(Failure)
         -> LargeDeletion?
-    /// Allows the table to discard what no read or watch at `revision` or later can see: states superseded by that revision, and
-    /// tombstones before it.
+    /// Allows the table to discard what no read or watch at `revision` or later can see: states superseded by that
+    /// revision, and tombstones before it.
     mutating func compact(to revision: Int64) throws(Failure)
 
     /// The lease's TTL in seconds; nil if the lease does not exist.
@@ -67,13 +67,15 @@ package struct RangeLimit: Sendable {
     package init(keys: Int = .max, bytes: Int = .max) {
         self.keys = keys
         self.bytes = bytes
-     }
+    }
 
     package var isExhausted: Bool { keys <= 0 || bytes <= 0 }
 
     package mutating func subtract(_ state: KeyValue) { subtractKey(bytes: state.key.count + state.value.count) }
 
-    package mutating func subtract(_ state: BorrowedKeyValue) { subtractKey(bytes: state.key.count + state.value.count) }
+    package mutating func subtract(_ state: BorrowedKeyValue) {
+        subtractKey(bytes: state.key.count + state.value.count)
+    }
 
     private mutating func subtractKey(bytes size: Int) {
         keys -= 1

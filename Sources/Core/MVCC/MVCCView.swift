@@ -1,7 +1,7 @@
 /// Read access to keys and their revisions.
 ///
-/// A view validates nothing. In every method, a `revision` of nil means the latest state, including writes just made. Any other
-/// revision is neither compacted nor in the future, and is never the revision being written.
+/// A view validates nothing. In every method, a `revision` of nil means the latest state, including writes just made.
+/// Any other revision is neither compacted nor in the future, and is never the revision being written.
 package protocol MVCCView {
     /// `Never` for an in-memory table.
     associatedtype Failure: Error
@@ -14,7 +14,9 @@ package protocol MVCCView {
     /// Visits the keys of a range that exist at `revision` in order, until `body` returns false or the view yields.
     ///
     /// - Returns: The part of the range that is left; nil at its end.
-    func scan(_ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (BorrowedKeyValue) -> Bool)
+    func scan(
+        _ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (BorrowedKeyValue) -> Bool
+    )
         throws(Failure) -> KeyRange?
     /// Counts at least some of the keys of a range that exist at `revision`.
     ///
@@ -29,11 +31,14 @@ extension MVCCView {
     package func remember(count _: Int64, of _: KeyRange, at _: Int64) {}
 
     /// Like `scan`, for keys that may be kept, and with a point lookup for a single key.
-    func visit(_ range: KeyRange, at revision: Int64?, withValues: Bool, _ body: (KeyValue) -> Bool) throws(Failure) -> KeyRange?
+    func visit(_ range: KeyRange, at revision: Int64?, withValues: Bool, _ body: (KeyValue) -> Bool) throws(Failure)
+        -> KeyRange?
     {
         if range.isEmpty { return nil }
         guard range.end == .single else {
-            return try scan(range, at: revision, isDescending: false, withValues: withValues) { body(KeyValue(copying: $0)) }
+            return try scan(range, at: revision, isDescending: false, withValues: withValues) {
+                body(KeyValue(copying: $0))
+            }
         }
         if let state = try state(of: range.start, at: revision, withValue: withValues) { _ = body(state) }
         return nil

@@ -1,7 +1,7 @@
 /// Reads one range in steps.
 ///
-/// A range in key order is counted, and then listed from one end up to its limit. Any other is scanned once for its candidates,
-/// without values where possible; these are sorted, and then loaded.
+/// A range in key order is counted, and then listed from one end up to its limit. Any other is scanned once for its
+/// candidates, without values where possible; these are sorted, and then loaded.
 struct RangeCursor {
     private let request: RangeRequest
     private let revision: Int64?
@@ -57,12 +57,14 @@ struct RangeCursor {
         return result
     }
 
-    private mutating func lookUp<View: MVCCView>(_ key: [UInt8], _ view: View, _ page: inout RangeLimit) throws(View.Failure)
+    private mutating func lookUp<View: MVCCView>(_ key: [UInt8], _ view: View, _ page: inout RangeLimit) throws(View
+        .Failure)
         -> KeyValueList
     {
         unscanned = nil
         var states = KeyValueList()
-        guard let state = try view.state(of: key, at: revision, withValue: !request.isKeysOnly && !request.isCountOnly) else {
+        guard let state = try view.state(of: key, at: revision, withValue: !request.isKeysOnly && !request.isCountOnly)
+        else {
             return states
         }
         count = 1
@@ -71,7 +73,8 @@ struct RangeCursor {
         return states
     }
 
-    private mutating func list<View: MVCCView>(_ range: KeyRange, _ view: View, _ page: inout RangeLimit) throws(View.Failure)
+    private mutating func list<View: MVCCView>(_ range: KeyRange, _ view: View, _ page: inout RangeLimit) throws(View
+        .Failure)
         -> KeyValueList
     {
         matches = Int(count)
@@ -94,7 +97,8 @@ struct RangeCursor {
         return states
     }
 
-    private mutating func collect<View: MVCCView>(_ range: KeyRange, _ view: View, _ page: inout RangeLimit) throws(View.Failure)
+    private mutating func collect<View: MVCCView>(_ range: KeyRange, _ view: View, _ page: inout RangeLimit) throws(View
+        .Failure)
     {
         unscanned = try view.visit(range, at: revision, withValues: request.target == .value) { state in
             count += 1
@@ -121,7 +125,9 @@ struct RangeCursor {
             candidateBytes -= state.bytes
             if request.isKeysOnly {
                 state.value = []
-            } else if request.target != .value, let loaded = try view.state(of: state.key, at: revision, withValue: true) {
+            } else if request.target != .value,
+                let loaded = try view.state(of: state.key, at: revision, withValue: true)
+            {
                 state = loaded
             }
             states.append(state)

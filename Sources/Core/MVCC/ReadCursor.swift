@@ -1,5 +1,5 @@
-/// A range or a read-only transaction, read one `ReadPage` at a time, all at the revision of its first step. Each step may use
-/// another view, on another thread. See docs/architecture/reads.md.
+/// A range or a read-only transaction, read one `ReadPage` at a time, all at the revision of its first step. Each step
+/// may use another view, on another thread. See docs/architecture/reads.md.
 package final class ReadCursor {
     package let operation: Operation
     /// The address of the client, so that clients can take turns; empty for the member's own reads.

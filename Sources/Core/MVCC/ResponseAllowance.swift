@@ -1,8 +1,8 @@
 /// The remaining memory allowance for the response to one operation.
 ///
-/// A small transaction can read the same large value thousands of times, so the size of a response is not bounded by that of
-/// the request or of the store. The allowance limits only what is reported, never what is written: members with different
-/// allowances, or with none, reach the same state.
+/// A small transaction can read the same large value thousands of times, so the size of a response is not bounded by
+/// that of the request or of the store. The allowance limits only what is reported, never what is written: members with
+/// different allowances, or with none, reach the same state.
 struct ResponseAllowance {
     private(set) var bytesLeft: Int
 

@@ -1,7 +1,7 @@
 /// Canonical forms of hosts and member URLs, so that `[::1]` and `[0:0:0:0:0:0:0:1]` compare equal.
 ///
-/// Use them only for comparison. Stored URLs must keep their original form, because member IDs are computed from them. Names are
-/// not resolved, not even `localhost`; a caller with a resolver may compare further.
+/// Use them only for comparison. Stored URLs must keep their original form, because member IDs are computed from them.
+/// Names are not resolved, not even `localhost`; a caller with a resolver may compare further.
 ///
 /// It does not use `inet_pton`: `MembershipRules` compares URLs when an entry is applied, so every member must get the
 /// same result, whatever its C library. `inet_pton` also rejects forms that a resolver accepts, such as `127.1`.
@@ -13,7 +13,8 @@ package enum CanonicalHost {
             let last = bytes.lastIndex(of: UInt8(ascii: ":")), last > colon
         else { return url }
         let scheme = lowercased(bytes[..<colon])
-        guard scheme == "http" || scheme == "https", let port = UInt16(String(decoding: bytes[(last + 1)...], as: UTF8.self))
+        guard scheme == "http" || scheme == "https",
+            let port = UInt16(String(decoding: bytes[(last + 1)...], as: UTF8.self))
         else {
             return url
         }
@@ -23,14 +24,15 @@ package enum CanonicalHost {
     }
 
     /// - Parameter host: A name or an address. IPv6 addresses have no brackets.
-    /// - Returns: `a.b.c.d` for IPv4, including IPv4-mapped IPv6 addresses; eight groups in brackets for IPv6; otherwise the name
-    ///   in lower case without a trailing dot.
+    /// - Returns: `a.b.c.d` for IPv4, including IPv4-mapped IPv6 addresses; eight groups in brackets for IPv6;
+    ///   otherwise the name in lower case without a trailing dot.
     package static func canonical(host: String) -> String {
         let bytes = Array(host.utf8)
         if let address = ipv4(bytes[...], isExact: false) { return dotted(address) }
         if let address = ipv6(bytes) {
             if address.prefix(5).allSatisfy({ $0 == 0 }), address[5] == 0xffff {
-                return dotted([address[6] >> 8, address[6] & 0xff, address[7] >> 8, address[7] & 0xff].map { UInt8($0) })
+                return dotted(
+                    [address[6] >> 8, address[6] & 0xff, address[7] >> 8, address[7] & 0xff].map { UInt8($0) })
             }
             return "[" + address.map { String($0, radix: 16) }.joined(separator: ":") + "]"
         }
@@ -40,11 +42,13 @@ package enum CanonicalHost {
     private static func dotted(_ bytes: [UInt8]) -> String { bytes.map { String($0) }.joined(separator: ".") }
 
     private static func lowercased(_ bytes: ArraySlice<UInt8>) -> String {
-        String(decoding: bytes.map { (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains($0) ? $0 | 0x20 : $0 }, as: UTF8.self)
+        String(
+            decoding: bytes.map { (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains($0) ? $0 | 0x20 : $0 }, as: UTF8.self
+        )
     }
 
-    /// Parses the forms that inet_aton(3) accepts: one to four numbers, each decimal, octal with a leading 0, or hexadecimal with
-    /// 0x. The last number fills the remaining bytes.
+    /// Parses the forms that inet_aton(3) accepts: one to four numbers, each decimal, octal with a leading 0, or
+    /// hexadecimal with 0x. The last number fills the remaining bytes.
     ///
     /// - Parameter isExact: Requires four decimal numbers, as at the end of an IPv6 address.
     private static func ipv4(_ text: ArraySlice<UInt8>, isExact: Bool) -> [UInt8]? {
@@ -58,7 +62,9 @@ package enum CanonicalHost {
         guard let rest = number(last, isDecimal: isExact) else { return nil }
         let remainingBytes = 4 - address.count
         guard rest >> (8 * UInt64(remainingBytes)) == 0 else { return nil }
-        for offset in (0..<remainingBytes).reversed() { address.append(UInt8(truncatingIfNeeded: rest >> (8 * UInt64(offset)))) }
+        for offset in (0..<remainingBytes).reversed() {
+            address.append(UInt8(truncatingIfNeeded: rest >> (8 * UInt64(offset))))
+        }
         return address
     }
 

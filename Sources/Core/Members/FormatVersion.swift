@@ -1,5 +1,5 @@
-/// The number that decides which schemas, log entries and peer messages a cluster uses. Only the operator raises it, so that a
-/// new program can be rolled back until then. See docs/architecture/upgrades.md.
+/// The number that decides which schemas, log entries and peer messages a cluster uses. Only the operator raises it, so
+/// that a new program can be rolled back until then. See docs/architecture/upgrades.md.
 package enum FormatVersion {
     /// The format of a new cluster, whose members may run different releases.
     package static let initial = 1

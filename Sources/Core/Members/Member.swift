@@ -2,7 +2,8 @@ import Raft
 
 /// A member's record in the replicated state.
 ///
-/// While an alarm names no member, a record with the ID 0 holds it. That record is marked as removed, so it never counts as a member.
+/// While an alarm names no member, a record with the ID 0 holds it. That record is marked as removed, so it never
+/// counts as a member.
 package struct Member: Equatable, Sendable {
     package var id: MemberID
     /// Empty until the member has started and published its attributes.

@@ -15,8 +15,8 @@ package enum MembershipError: Hashable, Sendable {
     case notNow
 }
 
-/// Validation and application of membership changes, shared by the state machine and by the leader's check before it proposes
-/// one.
+/// Validation and application of membership changes, shared by the state machine and by the leader's check before it
+/// proposes one.
 package enum MembershipRules {
     /// Returns nil if the change is valid.
     package static func rejection(of change: MembershipChange, in members: [Member]) -> MembershipError? {
@@ -38,7 +38,8 @@ package enum MembershipRules {
         return checkURLsUnused(member.peerURLs, by: member.id, members)
     }
 
-    /// An additional check by the leader. It must not decide during apply, because `--max-learners` may differ between members.
+    /// An additional check by the leader. It must not decide during apply, because `--max-learners` may differ between
+    /// members.
     package static func exceedsLearners(_ change: MembershipChange, in members: [Member], max: Int) -> Bool {
         guard case .add(let member) = change, member.isLearner else { return false }
         return members.count { $0.isLearner && !$0.isRemoved } >= max
@@ -46,7 +47,8 @@ package enum MembershipRules {
 
     /// The reason to report for a valid change that the leader has voided. The entry does not record it.
     package static func reasonForVoiding(_ change: MembershipChange, in members: [Member]) -> MembershipError {
-        canonicalURLConflict(change, in: members) ?? (exceedsLearners(change, in: members, max: 0) ? .tooManyLearners : .notNow)
+        canonicalURLConflict(change, in: members)
+            ?? (exceedsLearners(change, in: members, max: 0) ? .tooManyLearners : .notNow)
     }
 
     private static func rejection(ofRemoving id: MemberID, in members: [Member]) -> MembershipError? {
@@ -59,7 +61,8 @@ package enum MembershipRules {
         return member.isRemoved ? .idWasRemoved(id) : nil
     }
 
-    private static func checkURLsUnused(_ peerURLs: [String], by id: MemberID, _ members: [Member]) -> MembershipError? {
+    private static func checkURLsUnused(_ peerURLs: [String], by id: MemberID, _ members: [Member]) -> MembershipError?
+    {
         for member in members where member.id != id && !member.isRemoved {
             if let url = peerURLs.first(where: { member.peerURLs.contains($0) }) { return .peerURLExists(url) }
         }
@@ -78,12 +81,16 @@ package enum MembershipRules {
             peerURLs = urls
         case .add, .remove, .publish, .clusterVersion, .format, .alarm: return nil
         }
-        let others = members.filter { $0.id != id && !$0.isRemoved }.flatMap(\.peerURLs).map { CanonicalHost.canonical(url: $0) }
+        let others = members.filter { $0.id != id && !$0.isRemoved }.flatMap(\.peerURLs).map {
+            CanonicalHost.canonical(url: $0)
+        }
         return peerURLs.first { others.contains(CanonicalHost.canonical(url: $0)) }.map { .peerURLExists($0) }
     }
 
     /// Adding an existing learner as a voter promotes it. Its published attributes are kept.
-    private static func isPromotion(_ member: Member, of existing: Member) -> Bool { existing.isLearner && !member.isLearner }
+    private static func isPromotion(_ member: Member, of existing: Member) -> Bool {
+        existing.isLearner && !member.isLearner
+    }
 
     /// Returns the member list after a valid change. Like the input, it is ordered by ID.
     package static func applying(_ change: MembershipChange, to members: [Member]) -> [Member] {
@@ -108,7 +115,9 @@ package enum MembershipRules {
                 $0.clientURLs = clientURLs
             }
         case .alarm(let id, let alarm, let isRaised):
-            if id == .none, members.first?.id != id { members.insert(Member(id: id, peerURLs: [], isRemoved: true), at: 0) }
+            if id == .none, members.first?.id != id {
+                members.insert(Member(id: id, peerURLs: [], isRemoved: true), at: 0)
+            }
             update(id) {
                 $0.alarms.removeAll { $0 == alarm }
                 if isRaised { $0.alarms = ($0.alarms + [alarm]).sorted() }

@@ -2,9 +2,9 @@ import DequeModule
 
 /// A queue in which callers take turns (round robin). The elements of one caller keep their order.
 ///
-/// However much one caller appends, the oldest element of another waits for at most one of its elements. The queue has no limit: an
-/// element stands for a request whose memory is counted elsewhere, and is removed when that request is cancelled.
-/// All operations but `removeAll` take amortised constant time.
+/// However much one caller appends, the oldest element of another waits for at most one of its elements. The queue has
+/// no limit: an element stands for a request whose memory is counted elsewhere, and is removed when that request is
+/// cancelled. All operations but `removeAll` take amortised constant time.
 package struct FairQueue<Caller: Hashable, Element> {
     /// Identifies an element of one queue, for `remove`.
     package struct Ticket: Hashable, Sendable {

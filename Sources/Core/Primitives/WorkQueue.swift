@@ -2,9 +2,10 @@ import DequeModule
 
 /// A first-in, first-out queue that may be changed by the loop that drains it.
 ///
-/// In `while let item = queue.popFirst()` on a struct that is a property of a class, Swift 6.3's optimizer can hold the access to
-/// the property for the whole loop. A body that adds to the queue then ends the process with an exclusivity violation. This queue
-/// is a class, so the access begins and ends within `popFirst`, which is never inlined. Keep it in a `let`.
+/// In `while let item = queue.popFirst()` on a struct that is a property of a class, Swift 6.3's optimizer can hold the
+/// access to the property for the whole loop. A body that adds to the queue then ends the process with an exclusivity
+/// violation. This queue is a class, so the access begins and ends within `popFirst`, which is never inlined. Keep it
+/// in a `let`.
 @usableFromInline
 package final class WorkQueue<Element> {
     @usableFromInline var elements = Deque<Element>()

@@ -1,5 +1,5 @@
-/// The cluster configuration: voters form quorums, learners only receive the log (thesis §4.2.1). Both lists are sorted, and they
-/// are disjoint.
+/// The cluster configuration: voters form quorums, learners only receive the log (thesis §4.2.1). Both lists are
+/// sorted, and they are disjoint.
 package struct Configuration: Hashable, Sendable {
     package private(set) var voters: [MemberID]
     package private(set) var learners: [MemberID]
@@ -25,7 +25,8 @@ package struct Configuration: Hashable, Sendable {
     }
 }
 
-/// A single-server membership change. It adds or removes at most one voter, so the old and new majorities overlap (thesis §4.1).
+/// A single-server membership change. It adds or removes at most one voter, so the old and new majorities overlap
+/// (thesis §4.1).
 package enum ConfigurationChange: Hashable, Sendable {
     /// Adds a new voter or promotes a learner.
     case addVoter(MemberID)
@@ -33,7 +34,8 @@ package enum ConfigurationChange: Hashable, Sendable {
     case remove(MemberID)
 }
 
-/// The part of a log entry that the core needs: its position and its configuration change, if any. The caller keeps the payload.
+/// The part of a log entry that the core needs: its position and its configuration change, if any. The caller keeps the
+/// payload.
 package struct EntryHeader: Hashable, Sendable {
     package var position: LogPosition
     /// Takes effect as soon as the entry is in the log, committed or not (thesis §4.1).

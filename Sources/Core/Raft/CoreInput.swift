@@ -3,7 +3,8 @@ package enum CoreInput: Sendable {
     /// Time has passed. The caller must deliver it no later than `RaftCore.wakeUp`.
     case tick
     case received(Message)
-    /// Entries to append to the log, in this order; nil is a normal entry. A configuration change must be proposed alone.
+    /// Entries to append to the log, in this order; nil is a normal entry. A configuration change must be proposed
+    /// alone.
     case proposed([ConfigurationChange?])
     /// A persist batch is durable. Batches complete in the order in which they were issued.
     case persisted(PersistTicket)
@@ -13,8 +14,9 @@ package enum CoreInput: Sendable {
     case readRequested(context: UInt64)
     /// The connection to this member was lost, along with the messages in flight on it.
     case linkLost(MemberID)
-    /// The caller did not send this member the entries from this index on, because too many bytes are in flight or the payloads
-    /// must first be read from disk. Replication pauses until the member acknowledges something, or until `sent`.
+    /// The caller did not send this member the entries from this index on, because too many bytes are in flight or the
+    /// payloads must first be read from disk. Replication pauses until the member acknowledges something, or until
+    /// `sent`.
     case held(MemberID, from: Index)
     /// The caller has now sent the held entries in the range `(after, upTo]`.
     case sent(MemberID, after: Index, upTo: Index)

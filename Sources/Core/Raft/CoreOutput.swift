@@ -1,5 +1,5 @@
-/// The work that results from a step, like `Ready` in etcd-io/raft. The caller processes the fields in order, then clears and
-/// reuses the value.
+/// The work that results from a step, like `Ready` in etcd-io/raft. The caller processes the fields in order, then
+/// clears and reuses the value.
 package struct CoreOutput: Sendable {
     /// At most one batch per step. The caller writes it atomically and then reports its `PersistTicket`.
     package var persist: PersistBatch?
@@ -14,9 +14,11 @@ package struct CoreOutput: Sendable {
     /// The indexes assigned to this step's proposals; nil if they were rejected.
     package var appended: ClosedRange<Index>?
     package var rejection: ProposalRejection?
-    /// Members that need a snapshot because their next entry is compacted. A member is listed again only after `snapshotSent`.
+    /// Members that need a snapshot because their next entry is compacted. A member is listed again only after
+    /// `snapshotSent`.
     package var needSnapshot: [MemberID] = []
-    /// The caller must replace the state and the log with the received snapshot, then report `CoreInput.snapshotInstalled`.
+    /// The caller must replace the state and the log with the received snapshot, then report
+    /// `CoreInput.snapshotInstalled`.
     package var installSnapshot: LogPosition?
     /// The caller must discard the received snapshot.
     package var dropSnapshot: LogPosition?
@@ -25,7 +27,8 @@ package struct CoreOutput: Sendable {
     package init() {}
 }
 
-/// The writes of one log transaction, in order: the hard state, the truncation of a conflicting suffix, the new entries.
+/// The writes of one log transaction, in order: the hard state, the truncation of a conflicting suffix, the new
+/// entries.
 package struct PersistBatch: Sendable {
     package var ticket: PersistTicket
     package var hardState: HardState?
@@ -41,8 +44,8 @@ package struct PersistBatch: Sendable {
 package enum ProposalRejection: Hashable, Sendable {
     /// This member is not the leader. Carries the current leader, or `.none` if it is unknown.
     case notLeader(MemberID)
-    /// A configuration change was proposed while another is uncommitted, or before an entry of the current term is committed
-    /// (thesis §4.1 and Ongaro's correction of 2015).
+    /// A configuration change was proposed while another is uncommitted, or before an entry of the current term is
+    /// committed (thesis §4.1 and Ongaro's correction of 2015).
     case changePending
     /// A leadership transfer is in progress.
     case transferring

@@ -1,5 +1,5 @@
-/// The leader's replication state for one peer, like `Progress` in etcd-io/raft (thesis figure 3.1: nextIndex, matchIndex;
-/// §10.2.1).
+/// The leader's replication state for one peer, like `Progress` in etcd-io/raft (thesis figure 3.1: nextIndex,
+/// matchIndex; §10.2.1).
 struct PeerProgress: Sendable {
     enum State: Sendable {
         /// The leader is searching for the match point and sends one append at a time.
@@ -17,21 +17,23 @@ struct PeerProgress: Sendable {
     var match: Index = 0
     /// Invariant: next > match. In `replicate`, all entries between the two are in flight.
     var next: Index
-    /// The maximum number of entries in flight. It shrinks to one message when a pipelined append is rejected, and grows with
-    /// each acknowledgement. Otherwise, on a network that reorders or loses messages, every full window would be rejected and
-    /// resent many times.
+    /// The maximum number of entries in flight. It shrinks to one message when a pipelined append is rejected, and
+    /// grows with each acknowledgement. Otherwise, on a network that reorders or loses messages, every full window
+    /// would be rejected and resent many times.
     var window: Int
-    /// In `replicate`: the caller has paused sending, because its limit on bytes in flight is reached (the core does not know
-    /// sizes) or it is reading the next entries from disk. Cleared by the peer's next acknowledgement or by the caller.
+    /// In `replicate`: the caller has paused sending, because its limit on bytes in flight is reached (the core does
+    /// not know sizes) or it is reading the next entries from disk. Cleared by the peer's next acknowledgement or by
+    /// the caller.
     var isHeld = false
     /// A probe is in flight, or probing is pointless until the peer responds again.
     var isPaused = false
-    /// The previous probe got no response. Further probes carry no entries, because the peer may be down or installing a
-    /// snapshot.
+    /// The previous probe got no response. Further probes carry no entries, because the peer may be down or installing
+    /// a snapshot.
     var isRepeatedProbe = false
     /// The time of the peer's last message in this term.
     var lastActive: UInt64
-    /// The time when an append was last sent or `match` last advanced. A long silence after it indicates a lost message.
+    /// The time when an append was last sent or `match` last advanced. A long silence after it indicates a lost
+    /// message.
     var lastProgress: UInt64
     /// The time when the last append was sent.
     var lastSent: UInt64 = 0
@@ -41,8 +43,8 @@ struct PeerProgress: Sendable {
     var sentCommit: Index = 0
     /// The last index of the snapshot that was sent, and the deadline for the peer to report it installed.
     var snapshotSent: (index: Index, deadline: UInt64)?
-    /// The index of the entry that removed the peer. Replication continues until the peer learns that it is committed, or until
-    /// the deadline.
+    /// The index of the entry that removed the peer. Replication continues until the peer learns that it is committed,
+    /// or until the deadline.
     var removal: (index: Index, deadline: UInt64)?
 
     init(id: MemberID, isVoter: Bool, next: Index, window: Int, now: UInt64) {

@@ -8,13 +8,13 @@ struct TermAndVote: Equatable, Sendable {
 struct PendingPersist: Sendable {
     var number: UInt64
     var termAndVote: TermAndVote
-    /// The log is durable up to this index once the batch completes. A later truncation lowers it, because the entries after it
-    /// are then no longer the ones that this batch wrote.
+    /// The log is durable up to this index once the batch completes. A later truncation lowers it, because the entries
+    /// after it are then no longer the ones that this batch wrote.
     var end: Index
 }
 
-/// Persistence, and the messages that must wait for it (thesis figure 3.1, "updated on stable storage before responding";
-/// §10.2.1, writing in parallel with sending).
+/// Persistence, and the messages that must wait for it (thesis figure 3.1, "updated on stable storage before
+/// responding"; §10.2.1, writing in parallel with sending).
 extension RaftCore {
     var termAndVote: TermAndVote { TermAndVote(term: term, vote: vote) }
 
@@ -23,9 +23,11 @@ extension RaftCore {
         if output.persist == nil { output.persist = PersistBatch(ticket: PersistTicket(number: lastTicket + 1)) }
     }
 
-    /// Sends a message that depends on durable state. It is sent immediately if `isDurable` is true and the term and vote are on
-    /// disk. Otherwise it is attached to this step's persist batch, which completes after all earlier ones.
-    mutating func sendWhenDurable(_ body: Message.Body, to member: MemberID, isDurable: Bool, into output: inout CoreOutput) {
+    /// Sends a message that depends on durable state. It is sent immediately if `isDurable` is true and the term and
+    /// vote are on disk. Otherwise it is attached to this step's persist batch, which completes after all earlier ones.
+    mutating func sendWhenDurable(
+        _ body: Message.Body, to member: MemberID, isDurable: Bool, into output: inout CoreOutput
+    ) {
         if isDurable, durableTermAndVote == termAndVote {
             send(body, to: member, into: &output)
         } else {
@@ -42,7 +44,9 @@ extension RaftCore {
         output.persist?.truncateFrom = index
         durable = min(durable, index.previous)
         leaderMatch = min(leaderMatch, index.previous)
-        for slot in pendingPersists.indices { pendingPersists[slot].end = min(pendingPersists[slot].end, index.previous) }
+        for slot in pendingPersists.indices {
+            pendingPersists[slot].end = min(pendingPersists[slot].end, index.previous)
+        }
         dropChanges(from: index, into: &output)
     }
 
@@ -61,7 +65,8 @@ extension RaftCore {
         commitSecondVoter()
         switch role {
         case .candidate:
-            // The vote requests are sent only now, so the timeout restarts. The voters may need as long for their writes.
+            // The vote requests are sent only now, so the timeout restarts. The voters may need as long for their
+            // writes.
             if durableTermAndVote != previouslyDurable {
                 let write = min(now - electionStart, Limits.maxVoteWriteTimeouts * settings.electionMilliseconds)
                 electionDeadline = now + write + randomizedElectionTimeout()

@@ -1,7 +1,8 @@
 /// Message dispatch and the follower role (thesis §3.3, §3.5).
 extension RaftCore {
     mutating func receive(_ message: Message, into output: inout CoreOutput) {
-        guard message.to == id, message.from != id, message.from != .none, message.term.value < Limits.maxTermOrIndex else {
+        guard message.to == id, message.from != id, message.from != .none, message.term.value < Limits.maxTermOrIndex
+        else {
             return
         }
         // A pre-vote carries a future term, which must not be adopted.
@@ -9,7 +10,9 @@ extension RaftCore {
         if message.term < term, !isPreVoteGrant(message.body) { return handleStaleMessage(message, into: &output) }
         if message.term > term {
             // While the leader is active, ignore a disruptive candidate and do not adopt its term (thesis §4.2.3).
-            if case .vote(_, let isTransfer) = message.body, settings.checkQuorum, hasActiveLeader, !isTransfer { return }
+            if case .vote(_, let isTransfer) = message.body, settings.checkQuorum, hasActiveLeader, !isTransfer {
+                return
+            }
             becomeFollower(in: message.term, of: isFromLeader(message.body) ? message.from : .none, into: &output)
         }
         dispatch(message, into: &output)
@@ -40,22 +43,26 @@ extension RaftCore {
             handleHeartbeat(round: round, commit: commit, into: &output)
         case .appendAccepted(let matched): handleAppendAccepted(from, matched: matched, into: &output)
         case .snapshotInstalled(let position): handleAppendAccepted(from, matched: position.index, into: &output)
-        case .appendRejected(let previous, let hint): handleAppendRejected(from, previous: previous, hint: hint, into: &output)
+        case .appendRejected(let previous, let hint):
+            handleAppendRejected(from, previous: previous, hint: hint, into: &output)
         case .heartbeatReply(let round): handleHeartbeatReply(from, round: round, into: &output)
         case .readIndex(let number): requestRead(number, from: from, into: &output)
-        case .readIndexReply(let number, let index): handleReadIndexReply(from, number: number, index: index, into: &output)
+        case .readIndexReply(let number, let index):
+            handleReadIndexReply(from, number: number, index: index, into: &output)
         case .timeoutNow: handleTimeoutNow(from, into: &output)
         }
     }
 
-    /// Tells the sender that its term is stale. If this member's term grew in an election that it lost, the leader learns the new
-    /// term this way and steps down. Otherwise the member would reject the leader forever, and no member would vote for it.
+    /// Tells the sender that its term is stale. If this member's term grew in an election that it lost, the leader
+    /// learns the new term this way and steps down. Otherwise the member would reject the leader forever, and no member
+    /// would vote for it.
     private mutating func handleStaleMessage(_ message: Message, into output: inout CoreOutput) {
         switch message.body {
         case .append, .heartbeat: send(.heartbeatReply(round: 0), to: message.from, into: &output)
         case .vote: send(.voteReply(granted: false), to: message.from, into: &output)
         case .readIndex(let number): send(.readIndexReply(context: number, index: nil), to: message.from, into: &output)
-        case .preVote, .preVoteReply, .voteReply, .appendAccepted, .appendRejected, .heartbeatReply, .readIndexReply, .timeoutNow,
+        case .preVote, .preVoteReply, .voteReply, .appendAccepted, .appendRejected, .heartbeatReply, .readIndexReply,
+            .timeoutNow,
             .snapshotInstalled:
             break
         }
@@ -92,8 +99,8 @@ extension RaftCore {
         }
     }
 
-    /// Handles contact from the leader of the current term. Returns false if `member` cannot be the leader, because a term has at
-    /// most one (thesis §3.6.3).
+    /// Handles contact from the leader of the current term. Returns false if `member` cannot be the leader, because a
+    /// term has at most one (thesis §3.6.3).
     mutating func acceptLeader(_ member: MemberID, into output: inout CoreOutput) -> Bool {
         guard role != .leader, leader == .none || leader == member else { return false }
         becomeFollower(in: term, of: member, into: &output)
@@ -107,11 +114,12 @@ extension RaftCore {
     private mutating func handleAppend(
         _ entries: [EntryHeader], after previous: LogPosition, commit leaderCommit: Index, into output: inout CoreOutput
     ) {
-        // With a full disk the entries cannot be stored, and any response would only make the leader send more. Once space is
-        // available, the leader probes for the point to resume from.
+        // With a full disk the entries cannot be stored, and any response would only make the leader send more. Once
+        // space is available, the leader probes for the point to resume from.
         guard installing == nil, space != .full, isWellFormed(entries, after: previous) else { return }
         let end = Index(previous.index.value + UInt64(entries.count))
-        // Logs are identical up to the commit index, so that part needs no comparison. Some of it may already be compacted.
+        // Logs are identical up to the commit index, so that part needs no comparison. Some of it may already be
+        // compacted.
         guard end > commit else { return acceptAppend(upTo: commit, leaderCommit: leaderCommit, into: &output) }
         var offset = 0
         if previous.index < commit {
@@ -160,7 +168,9 @@ extension RaftCore {
         var before = previous
         for entry in entries {
             let position = entry.position
-            guard position.index == before.index.next, position.term >= before.term, position.term <= term else { return false }
+            guard position.index == before.index.next, position.term >= before.term, position.term <= term else {
+                return false
+            }
             before = position
         }
         return true
@@ -170,9 +180,9 @@ extension RaftCore {
         followCommit(leaderCommit)
         guard round != 0 else { return }
         send(.heartbeatReply(round: round), to: leader, into: &output)
-        // The leader's match index is beyond what this member has verified since it started, so make the leader probe again.
-        // Otherwise a restarted member would not learn of commits until the next entry, and a member that lost entries never
-        // would.
+        // The leader's match index is beyond what this member has verified since it started, so make the leader probe
+        // again. Otherwise a restarted member would not learn of commits until the next entry, and a member that lost
+        // entries never would.
         if leaderCommit > leaderMatch, installing == nil, leaderCommit.value < Limits.maxTermOrIndex {
             let hint = log.lastPosition(upTo: leaderCommit, termAtMost: term)
             send(.appendRejected(previous: leaderCommit, hint: hint), to: leader, into: &output)

@@ -1,18 +1,21 @@
-/// Invariants that hold after every step, for any input. A violation is a bug in the core, and stopping is safer than continuing.
+/// Invariants that hold after every step, for any input. A violation is a bug in the core, and stopping is safer than
+/// continuing.
 extension RaftCore {
     func checkInvariants() {
         precondition(
             log.compacted.index <= committed && committed <= commit && commit <= log.last.index,
             "raft: compacted <= committed <= commit <= last")
         precondition(committed <= durable && durable <= log.last.index, "raft: committed <= durable <= last")
-        precondition(commit <= leaderMatch && leaderMatch <= max(log.last.index, commit), "raft: commit <= leaderMatch <= last")
+        precondition(
+            commit <= leaderMatch && leaderMatch <= max(log.last.index, commit), "raft: commit <= leaderMatch <= last")
         precondition(log.last.term <= term, "raft: the last entry must not be from a future term")
         precondition(
             durableTermAndVote.term <= submittedTermAndVote.term && submittedTermAndVote == termAndVote,
             "raft: the current term and vote must have been submitted for persistence")
         precondition((role == .leader) == (leader == id), "raft: leader == id exactly when the role is leader")
         precondition(role == .leader || peers.isEmpty, "raft: only a leader tracks peer progress")
-        precondition(votes == nil || vote == id && leader == .none, "raft: votes count only until the term has a leader")
+        precondition(
+            votes == nil || vote == id && leader == .none, "raft: votes count only until the term has a leader")
         precondition(installing == nil || role == .follower, "raft: only a follower installs a snapshot")
         assert(checkExpensiveInvariants())
     }
@@ -23,7 +26,8 @@ extension RaftCore {
         var slot = 1
         while slot < configurations.count {
             precondition(
-                configurations[slot - 1].index < configurations[slot].index, "raft: configurations must be ordered by index")
+                configurations[slot - 1].index < configurations[slot].index,
+                "raft: configurations must be ordered by index")
             slot += 1
         }
         for pending in pendingPersists {

@@ -8,8 +8,8 @@ extension RaftCore {
         heartbeatDeadline = now + settings.heartbeatMilliseconds
         syncPeers()
         output.logEvents.append(.becameLeader(term))
-        // Entries of earlier terms are never committed by counting replicas, so each term starts with a no-op entry (thesis
-        // §3.6.2).
+        // Entries of earlier terms are never committed by counting replicas, so each term starts with a no-op entry
+        // (thesis §3.6.2).
         appendEntries([nil], into: &output)
     }
 
@@ -44,8 +44,8 @@ extension RaftCore {
         output.appended = first...log.last.index
     }
 
-    /// Appends entries and replicates them in parallel with the local write. The leader counts towards the quorum only once they
-    /// are durable (thesis §10.2.1).
+    /// Appends entries and replicates them in parallel with the local write. The leader counts towards the quorum only
+    /// once they are durable (thesis §10.2.1).
     private mutating func appendEntries(_ proposals: [ConfigurationChange?], into output: inout CoreOutput) {
         ensurePersistBatch(&output)
         output.persist?.entries.reserveCapacity(proposals.count)
@@ -65,7 +65,9 @@ extension RaftCore {
 
     mutating func tickAsLeader(into output: inout CoreOutput) {
         if let current = transfer, now >= current.deadline { abortTransfer(into: &output) }
-        for slot in peers.indices where batchDeadline(slot).map({ $0 <= now }) ?? false { replicate(to: slot, into: &output) }
+        for slot in peers.indices where batchDeadline(slot).map({ $0 <= now }) ?? false {
+            replicate(to: slot, into: &output)
+        }
         guard now >= heartbeatDeadline, !peers.isEmpty else { return }
         discountLocalPause()
         heartbeatDeadline = now + settings.heartbeatMilliseconds
@@ -80,7 +82,8 @@ extension RaftCore {
         if let transfer, let slot = slot(ofPeer: transfer.target) { maybeSendTimeoutNow(to: slot, into: &output) }
     }
 
-    /// After a pause of this process, messages from peers may still be unread, so the pause does not count as their silence.
+    /// After a pause of this process, messages from peers may still be unread, so the pause does not count as their
+    /// silence.
     private mutating func discountLocalPause() {
         let late = now - heartbeatDeadline
         guard late > settings.heartbeatMilliseconds else { return }
@@ -106,25 +109,27 @@ extension RaftCore {
 
     func slot(ofPeer member: MemberID) -> Int? { peers.firstIndex { $0.id == member } }
 
-    /// Records that the peer is active and returns its slot in `peers`. Returns nil if this member is not the leader or the peer
-    /// is unknown.
+    /// Records that the peer is active and returns its slot in `peers`. Returns nil if this member is not the leader or
+    /// the peer is unknown.
     mutating func markActive(_ member: MemberID) -> Int? {
         guard role == .leader, let slot = slot(ofPeer: member) else { return nil }
         peers[slot].lastActive = now
         return slot
     }
 
-    /// Commits the highest index that is durable on a quorum, if it belongs to the current term (thesis §3.6.2). An entry of an
-    /// earlier term can still be overwritten even when a quorum stores it (figure 3.7), so it commits only with an entry of the
-    /// current term.
+    /// Commits the highest index that is durable on a quorum, if it belongs to the current term (thesis §3.6.2). An
+    /// entry of an earlier term can still be overwritten even when a quorum stores it (figure 3.7), so it commits only
+    /// with an entry of the current term.
     mutating func maybeCommit(into output: inout CoreOutput) {
         guard role == .leader else { return }
         var quorumIndex = quorumMatchIndex(of: configuration)
-        // Every quorum before a change overlaps every quorum after it, so either may commit the change and the entries before it.
-        // An operator who adds a member to a one-member cluster, or to a two-member cluster with one member down, starts the new
-        // member only after the addition is acknowledged. The addition therefore must not wait for the new member.
+        // Every quorum before a change overlaps every quorum after it, so either may commit the change and the entries
+        // before it. An operator who adds a member to a one-member cluster, or to a two-member cluster with one member
+        // down, starts the new member only after the addition is acknowledged. The addition therefore must not wait for
+        // the new member.
         if configurations.count == 2, configurations[0].configuration.voters.count < configuration.voters.count {
-            quorumIndex = max(quorumIndex, min(quorumMatchIndex(of: configurations[0].configuration), configurations[1].index))
+            quorumIndex = max(
+                quorumIndex, min(quorumMatchIndex(of: configurations[0].configuration), configurations[1].index))
         }
         if quorumIndex >= firstIndexOfTerm { advanceCommit(to: quorumIndex) }
     }
@@ -139,18 +144,19 @@ extension RaftCore {
         return matches[matches.count - configuration.quorum]
     }
 
-    /// Ends a leader's step: sends the new commit index to the peers that were sent the entries, which need not wait for their
-    /// own disks to apply them (round 0 needs no reply), and starts pending reads.
+    /// Ends a leader's step: sends the new commit index to the peers that were sent the entries, which need not wait
+    /// for their own disks to apply them (round 0 needs no reply), and starts pending reads.
     mutating func finishLeaderStep(into output: inout CoreOutput) {
         for slot in peers.indices {
-            let peerCommit = min(peers[slot].state == .replicate ? peers[slot].next.previous : peers[slot].match, commit)
+            let peerCommit = min(
+                peers[slot].state == .replicate ? peers[slot].next.previous : peers[slot].match, commit)
             guard peerCommit > peers[slot].sentCommit else { continue }
             peers[slot].sentCommit = peerCommit
             send(.heartbeat(round: 0, commit: peerCommit), to: peers[slot].id, into: &output)
         }
         startReadRound(into: &output)
-        // A removed leader leads until its removal is committed (thesis §4.2.2). The most up-to-date voter then campaigns
-        // immediately.
+        // A removed leader leads until its removal is committed (thesis §4.2.2). The most up-to-date voter then
+        // campaigns immediately.
         guard configurations.count == 1, !configuration.voters.contains(id) else { return }
         if let slot = pickTransferTarget() { send(.timeoutNow, to: peers[slot].id, into: &output) }
         becomeFollower(in: term, of: .none, into: &output)

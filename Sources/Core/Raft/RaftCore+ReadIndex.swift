@@ -15,11 +15,12 @@ struct ForwardedReads: Sendable {
     var retryAt: UInt64
 }
 
-/// ReadIndex: linearizable reads without a log write (thesis §6.4). The read index is the leader's commit index, confirmed by a
-/// heartbeat round that started after the request arrived.
+/// ReadIndex: linearizable reads without a log write (thesis §6.4). The read index is the leader's commit index,
+/// confirmed by a heartbeat round that started after the request arrived.
 ///
-/// A read fails after an election timeout, and its caller starts it again. That discards the replies that are on their way, so on a
-/// congested link no attempt would ever finish. The timeout therefore counts from the last sign that a reply can still come.
+/// A read fails after an election timeout, and its caller starts it again. That discards the replies that are on their
+/// way, so on a congested link no attempt would ever finish. The timeout therefore counts from the last sign that a
+/// reply can still come.
 extension RaftCore {
     /// Handles a read from the local caller.
     mutating func requestRead(_ context: UInt64, into output: inout CoreOutput) {
@@ -30,14 +31,17 @@ extension RaftCore {
 
     /// Handles a read forwarded by a peer.
     mutating func requestRead(_ number: UInt64, from member: MemberID, into output: inout CoreOutput) {
-        guard role == .leader else { return send(.readIndexReply(context: number, index: nil), to: member, into: &output) }
-        waitingReads.append(PendingRead(requester: member, number: number, deadline: now + settings.electionMilliseconds))
+        guard role == .leader else {
+            return send(.readIndexReply(context: number, index: nil), to: member, into: &output)
+        }
+        waitingReads.append(
+            PendingRead(requester: member, number: number, deadline: now + settings.electionMilliseconds))
     }
 
     // MARK: Leader
 
-    /// Starts one heartbeat round for all waiting reads. Reads that arrive during a round share the next one. The leader knows
-    /// the true commit index only after it has committed an entry of its own term.
+    /// Starts one heartbeat round for all waiting reads. Reads that arrive during a round share the next one. The
+    /// leader knows the true commit index only after it has committed an entry of its own term.
     mutating func startReadRound(into output: inout CoreOutput) {
         guard !waitingReads.isEmpty, readsInRound.isEmpty, commit >= firstIndexOfTerm else { return }
         swap(&waitingReads, &readsInRound)
@@ -83,8 +87,8 @@ extension RaftCore {
 
     // MARK: Follower
 
-    /// Forwards all waiting reads to the leader, unless a request is already in flight. Request numbers start at a random value
-    /// in each incarnation, because a reply to a request from before a restart would carry a stale index.
+    /// Forwards all waiting reads to the leader, unless a request is already in flight. Request numbers start at a
+    /// random value in each incarnation, because a reply to a request from before a restart would carry a stale index.
     mutating func forwardReads(into output: inout CoreOutput) {
         guard role == .follower, leader != .none, forwardedReads == nil, !waitingReads.isEmpty else { return }
         nextReadNumber &+= 1
@@ -95,7 +99,8 @@ extension RaftCore {
         send(.readIndex(context: nextReadNumber), to: leader, into: &output)
     }
 
-    mutating func handleReadIndexReply(_ member: MemberID, number: UInt64, index: Index?, into output: inout CoreOutput) {
+    mutating func handleReadIndexReply(_ member: MemberID, number: UInt64, index: Index?, into output: inout CoreOutput)
+    {
         guard member == leader, let reads = forwardedReads, reads.number == number else { return }
         // The sender is no longer the leader, and the new leader is unknown.
         guard let index, index.value < Limits.maxTermOrIndex else { return forgetLeader(into: &output) }
@@ -104,7 +109,8 @@ extension RaftCore {
         forwardReads(into: &output)
     }
 
-    /// Resends the request if the leader is active but the reply is overdue. The request or the reply may have been lost.
+    /// Resends the request if the leader is active but the reply is overdue. The request or the reply may have been
+    /// lost.
     mutating func retryForwardedReads(into output: inout CoreOutput) {
         guard let reads = forwardedReads, now >= reads.retryAt else { return }
         forwardedReads?.deadline = now + settings.electionMilliseconds
@@ -129,8 +135,11 @@ extension RaftCore {
         RaftCore.expire(&waitingReads, of: id, now: now, into: &output)
     }
 
-    /// Peers' reads expire without a reply. A peer has its own deadline, and would interpret a failure as loss of leadership.
-    private static func expire(_ reads: inout [PendingRead], of id: MemberID, now: UInt64, into output: inout CoreOutput) {
+    /// Peers' reads expire without a reply. A peer has its own deadline, and would interpret a failure as loss of
+    /// leadership.
+    private static func expire(
+        _ reads: inout [PendingRead], of id: MemberID, now: UInt64, into output: inout CoreOutput
+    ) {
         var count = 0
         while count < reads.count, now >= reads[count].deadline {
             if reads[count].requester == id { output.readsFailed.append(reads[count].number) }

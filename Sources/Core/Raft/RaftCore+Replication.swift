@@ -1,5 +1,5 @@
-/// Log replication on the leader (thesis §3.5, §10.2.1): probing for the match point, pipelining within a window, and recovery
-/// from lost messages.
+/// Log replication on the leader (thesis §3.5, §10.2.1): probing for the match point, pipelining within a window, and
+/// recovery from lost messages.
 extension RaftCore {
     /// Entry headers built for one peer. They can often be reused for the next peer.
     struct Batch {
@@ -23,8 +23,8 @@ extension RaftCore {
         replicate(to: slot, sendIfEmpty: sendIfEmpty, batch: &batch, into: &output)
     }
 
-    /// Sends as many appends as flow control allows. With `sendIfEmpty`, sends an append even without entries, to learn what the
-    /// peer has.
+    /// Sends as many appends as flow control allows. With `sendIfEmpty`, sends an append even without entries, to learn
+    /// what the peer has.
     private mutating func replicate(
         to slot: Int, sendIfEmpty: Bool = false, batch: inout Batch, into output: inout CoreOutput
     ) {
@@ -44,11 +44,14 @@ extension RaftCore {
             }
             let count = min(capacity, Int(log.last.index.value + 1 - peer.next.value))
             guard count > 0 || sendIfEmpty else { return }
-            if !sendIfEmpty, count < settings.maxEntriesPerMessage, let until = batchDeadline(slot), now < until { return }
+            if !sendIfEmpty, count < settings.maxEntriesPerMessage, let until = batchDeadline(slot), now < until {
+                return
+            }
             guard let previous = log.term(at: peer.next.previous) else { return requestSnapshot(slot, into: &output) }
             fill(&batch, from: peer.next, count: count)
             let body = Message.Body.append(
-                previous: LogPosition(index: peer.next.previous, term: previous), entries: batch.entries, commit: commit)
+                previous: LogPosition(index: peer.next.previous, term: previous), entries: batch.entries, commit: commit
+            )
             send(body, to: peer.id, into: &output)
             let end = Index(peer.next.value - 1 + UInt64(count))
             peers[slot].sentCommit = max(peer.sentCommit, min(commit, end))
@@ -90,7 +93,8 @@ extension RaftCore {
     }
 
     mutating func handleAppendAccepted(_ member: MemberID, matched: Index, into output: inout CoreOutput) {
-        // An index past the end of the log means that one of the two members lost its disk. It says nothing about this log.
+        // An index past the end of the log means that one of the two members lost its disk. It says nothing about this
+        // log.
         guard let slot = markActive(member), matched <= log.last.index else { return }
         let hasAdvanced = matched > peers[slot].match
         if hasAdvanced {
@@ -102,8 +106,8 @@ extension RaftCore {
             peers[slot].isHeld = false
         }
         switch peers[slot].state {
-        // An acknowledgement below the probed index does not answer the probe. A window resent for each such acknowledgement
-        // would be rejected again, causing a retransmission storm on a network that reorders messages.
+        // An acknowledgement below the probed index does not answer the probe. A window resent for each such
+        // acknowledgement would be rejected again, causing a retransmission storm on a network that reorders messages.
         case .probe: if matched >= peers[slot].next.previous { peers[slot].becomeReplicate() }
         case .replicate: break
         case .snapshot: if hasAdvanced, matched >= log.compacted.index { peers[slot].becomeReplicate() }
@@ -116,9 +120,11 @@ extension RaftCore {
 
     /// Backs up by whole terms to the last position at which the logs may match (thesis §3.5).
     ///
-    /// A peer that rejects entries it had acknowledged has lost them, or the message was badly delayed. Its match index is
-    /// lowered, so that it does not count towards a quorum for entries it lacks, and probing restarts.
-    mutating func handleAppendRejected(_ member: MemberID, previous: Index, hint: LogPosition, into output: inout CoreOutput) {
+    /// A peer that rejects entries it had acknowledged has lost them, or the message was badly delayed. Its match index
+    /// is lowered, so that it does not count towards a quorum for entries it lacks, and probing restarts.
+    mutating func handleAppendRejected(
+        _ member: MemberID, previous: Index, hint: LogPosition, into output: inout CoreOutput
+    ) {
         guard let slot = markActive(member), previous.value < Limits.maxTermOrIndex, previous > 0 else { return }
         switch peers[slot].state {
         case .snapshot: return
@@ -139,15 +145,15 @@ extension RaftCore {
         replicate(to: slot, into: &output)
     }
 
-    /// A reply shows that the link works. If the peer still lags and has made no progress for a heartbeat interval, an append was
-    /// lost. An empty append after the last sent entry is then rejected, which restarts probing.
+    /// A reply shows that the link works. If the peer still lags and has made no progress for a heartbeat interval, an
+    /// append was lost. An empty append after the last sent entry is then rejected, which restarts probing.
     mutating func handleHeartbeatReply(_ member: MemberID, round replyRound: UInt64, into output: inout CoreOutput) {
         guard let slot = markActive(member), replyRound != 0, replyRound <= round else { return }
         peers[slot].round = max(peers[slot].round, replyRound)
         if now >= peers[slot].lastProgress + settings.heartbeatMilliseconds {
             if peers[slot].state == .probe { peers[slot].isPaused = false }
-            // With nothing in flight, no acknowledgement will release the held entries. Release them here; the caller may hold
-            // them again.
+            // With nothing in flight, no acknowledgement will release the held entries. Release them here; the caller
+            // may hold them again.
             if peers[slot].next == peers[slot].match.next { peers[slot].isHeld = false }
             if peers[slot].state == .probe || peers[slot].match < log.last.index {
                 replicate(to: slot, sendIfEmpty: true, into: &output)
@@ -162,7 +168,9 @@ extension RaftCore {
         peers[slot].isHeld = true
     }
 
-    mutating func handleHeldSent(to member: MemberID, after previous: Index, upTo end: Index, into output: inout CoreOutput) {
+    mutating func handleHeldSent(
+        to member: MemberID, after previous: Index, upTo end: Index, into output: inout CoreOutput
+    ) {
         guard role == .leader, let slot = slot(ofPeer: member), peers[slot].state == .replicate else { return }
         // The fetched entries may be obsolete by now. The entries that waited for them are released either way.
         if peers[slot].next == previous.next, end <= log.last.index { peers[slot].next = max(previous, end).next }
@@ -180,12 +188,15 @@ extension RaftCore {
         }
     }
 
-    /// Returns the slot of the active voter with the highest match index, which can take over with the least delay. Ties are
-    /// broken at random. With a fixed choice, two of three members would pass leadership back and forth during a rolling restart.
+    /// Returns the slot of the active voter with the highest match index, which can take over with the least delay.
+    /// Ties are broken at random. With a fixed choice, two of three members would pass leadership back and forth during
+    /// a rolling restart.
     ///
     /// - Parameter other: A member to skip if any other voter is active.
     mutating func pickTransferTarget(avoiding other: MemberID = .none) -> Int? {
-        var active = peers.indices.filter { peers[$0].isVoter && now < peers[$0].lastActive + settings.electionMilliseconds }
+        var active = peers.indices.filter {
+            peers[$0].isVoter && now < peers[$0].lastActive + settings.electionMilliseconds
+        }
         if active.count > 1 { active.removeAll { peers[$0].id == other } }
         guard let highestMatch = active.map({ peers[$0].match }).max() else { return nil }
         let best = active.filter { peers[$0].match == highestMatch }

@@ -6,8 +6,8 @@ struct SnapshotOffer: Sendable {
     var configuration: Configuration
 }
 
-/// Snapshots for peers whose next entry is compacted (thesis §5.3). The core decides when to send or install one; the caller
-/// transfers it.
+/// Snapshots for peers whose next entry is compacted (thesis §5.3). The core decides when to send or install one; the
+/// caller transfers it.
 extension RaftCore {
     // MARK: Sending
 
@@ -20,12 +20,14 @@ extension RaftCore {
         output.needSnapshot.append(member)
     }
 
-    mutating func finishSnapshot(to member: MemberID, _ position: LogPosition, succeeded: Bool, into output: inout CoreOutput) {
+    mutating func finishSnapshot(
+        to member: MemberID, _ position: LogPosition, succeeded: Bool, into output: inout CoreOutput
+    ) {
         snapshotsInFlight.removeAll { $0 == member }
         guard role == .leader, let slot = slot(ofPeer: member), peers[slot].state == .snapshot else { return }
         if succeeded {
-            // The snapshot counts only once the peer reports it installed. Probing now would find the old state and trigger
-            // another snapshot.
+            // The snapshot counts only once the peer reports it installed. Probing now would find the old state and
+            // trigger another snapshot.
             peers[slot].snapshotSent = (min(position.index, log.last.index), now + settings.electionMilliseconds)
         } else {
             // Do not retry until the peer responds, so that a dead peer does not keep the sender busy.
@@ -45,7 +47,8 @@ extension RaftCore {
         }
     }
 
-    /// Returns the match indexes of those `members` that the leader replicates to. Empty if this member is not the leader.
+    /// Returns the match indexes of those `members` that the leader replicates to. Empty if this member is not the
+    /// leader.
     package func matched(of members: [MemberID]) -> [MemberID: Index] {
         guard role == .leader else { return [:] }
         var matched: [MemberID: Index] = [:]
@@ -55,8 +58,8 @@ extension RaftCore {
 
     // MARK: Receiving
 
-    /// A snapshot contains only committed entries, whatever its sender and term. It is useful only if it is newer than the commit
-    /// index.
+    /// A snapshot contains only committed entries, whatever its sender and term. It is useful only if it is newer than
+    /// the commit index.
     mutating func handleSnapshotOffer(_ offer: SnapshotOffer, into output: inout CoreOutput) {
         let position = offer.position
         guard offer.from != id, offer.term.value < Limits.maxTermOrIndex, position.index.value < Limits.maxTermOrIndex,

@@ -27,7 +27,8 @@ extension RaftCore {
     mutating func startTransfer(to slot: Int, isForDiskSpace: Bool, isLogged: Bool, into output: inout CoreOutput) {
         let target = peers[slot].id
         transfer = LeadershipTransfer(
-            target: target, deadline: now + settings.electionMilliseconds, isForDiskSpace: isForDiskSpace, isLogged: isLogged)
+            target: target, deadline: now + settings.electionMilliseconds, isForDiskSpace: isForDiskSpace,
+            isLogged: isLogged)
         if isLogged { output.logEvents.append(.transferStarted(to: target)) }
         maybeSendTimeoutNow(to: slot, into: &output)
     }
@@ -45,7 +46,9 @@ extension RaftCore {
     }
 
     mutating func handleTimeoutNow(_ member: MemberID, into output: inout CoreOutput) {
-        guard role == .follower || role == .preCandidate, leader == .none || leader == member, isPromotable else { return }
+        guard role == .follower || role == .preCandidate, leader == .none || leader == member, isPromotable else {
+            return
+        }
         startElection(isTransfer: true, into: &output)
     }
 }

@@ -1,7 +1,8 @@
 import DequeModule
 
-/// The Raft protocol for one member, as a deterministic state machine like `RawNode` in etcd-io/raft. It turns inputs into
-/// outputs and uses no clock, disk, socket, thread or external randomness. It works on log positions and never holds a payload.
+/// The Raft protocol for one member, as a deterministic state machine like `RawNode` in etcd-io/raft. It turns inputs
+/// into outputs and uses no clock, disk, socket, thread or external randomness. It works on log positions and never
+/// holds a payload.
 ///
 /// Each concern has its own file: `RaftCore+Election`, `+Follower`, `+Leader`, `+Replication`, `+Durability`,
 /// `+Membership`, `+ReadIndex`, `+Transfer`, `+DiskSpace`, `+Snapshot`, `+Invariants`.
@@ -16,7 +17,8 @@ package struct RaftCore: Sendable {
     package internal(set) var vote: MemberID
     /// The leader of `term`, or `.none` if it is unknown.
     package internal(set) var leader = MemberID.none
-    /// The highest index that is both committed and locally durable. Invariant between steps: committed = min(commit, durable).
+    /// The highest index that is both committed and locally durable. Invariant between steps: committed = min(commit,
+    /// durable).
     package internal(set) var committed: Index
     /// The local disk matches `log` up to this index. Invariant: durable <= last.
     package internal(set) var durable: Index
@@ -24,8 +26,8 @@ package struct RaftCore: Sendable {
     package internal(set) var applied: Index
     package internal(set) var log: TermRuns
 
-    /// The highest index known to be committed in the cluster. The local disk may lag it (thesis §10.2.1). Invariant: commit <=
-    /// last.
+    /// The highest index known to be committed in the cluster. The local disk may lag it (thesis §10.2.1). Invariant:
+    /// commit <= last.
     package internal(set) var commit: Index
     var now: UInt64
     var generator: SplitMix64
@@ -40,8 +42,9 @@ package struct RaftCore: Sendable {
     /// Until this time, campaigns are retried quickly: the leader is known to be down, or this member has just started.
     var fastRetryUntil: UInt64 = 0
     var preVotes = Tally()
-    /// The votes for this member in `term`. They outlast the election timeout, because a slow disk delays a vote for any time.
-    /// Nil if this process has not campaigned in the term, or if the term has had a leader, which could have changed the log.
+    /// The votes for this member in `term`. They outlast the election timeout, because a slow disk delays a vote for
+    /// any time. Nil if this process has not campaigned in the term, or if the term has had a leader, which could have
+    /// changed the log.
     var votes: Tally?
 
     /// The last reported state of the local disk.
@@ -54,7 +57,8 @@ package struct RaftCore: Sendable {
     var submittedTermAndVote: TermAndVote
     var durableTermAndVote: TermAndVote
 
-    // Membership: the committed configuration followed by at most one uncommitted one, and every change still in the log.
+    // Membership: the committed configuration followed by at most one uncommitted one, and every change still in the
+    // log.
     var configurations: [(index: Index, configuration: Configuration)]
     var changes: [(index: Index, change: ConfigurationChange)]
 
@@ -71,13 +75,14 @@ package struct RaftCore: Sendable {
     // Leader state.
     /// Sorted by ID. Empty unless this member is the leader.
     var peers: [PeerProgress] = []
-    /// The index of the first entry of the leader's term. Only entries from here on are committed by counting replicas (thesis
-    /// §3.6.2).
+    /// The index of the first entry of the leader's term. Only entries from here on are committed by counting replicas
+    /// (thesis §3.6.2).
     var firstIndexOfTerm: Index = 0
     var heartbeatDeadline: UInt64 = 0
     var round: UInt64 = 0
     var transfer: LeadershipTransfer?
-    /// The last target of a transfer caused by lack of disk space, or `.none` if there was none since space was last available.
+    /// The last target of a transfer caused by lack of disk space, or `.none` if there was none since space was last
+    /// available.
     var lastDiskSpaceTarget = MemberID.none
     /// Members for which a snapshot was requested from the caller and not yet reported as sent.
     var snapshotsInFlight: [MemberID] = []
@@ -96,12 +101,13 @@ package struct RaftCore: Sendable {
     ///
     /// - Parameters:
     ///   - configuration: The configuration at the compaction point, or at any later applied position.
-    ///   - changes: *All* membership changes in the log, in order, including those already reflected in `configuration`. A leader
-    ///     resends them to lagging members.
+    ///   - changes: *All* membership changes in the log, in order, including those already reflected in
+    ///     `configuration`. A leader resends them to lagging members.
     ///   - applied: The highest index that the state machine has applied.
     ///   - seed: Unique to this incarnation, so that different members and incarnations make different random choices.
     package init(
-        id: MemberID, settings: CoreSettings = CoreSettings(), hardState: HardState, log: TermRuns, configuration: Configuration,
+        id: MemberID, settings: CoreSettings = CoreSettings(), hardState: HardState, log: TermRuns,
+        configuration: Configuration,
         changes: [(Index, ConfigurationChange)], applied: Index, now: UInt64, seed: UInt64
     ) {
         self.id = id
@@ -110,8 +116,8 @@ package struct RaftCore: Sendable {
         self.now = now
         self.generator = SplitMix64(seed: seed ^ (id.value &* 0x9E37_79B9_7F4A_7C15) ^ now)
         self.term = max(hardState.term, log.last.term)
-        // If the term is known only from the log, this member has not voted in it: a vote is durable before any entry of its
-        // term.
+        // If the term is known only from the log, this member has not voted in it: a vote is durable before any entry
+        // of its term.
         self.vote = hardState.term == term ? hardState.vote : .none
         self.submittedTermAndVote = TermAndVote(term: term, vote: vote)
         self.durableTermAndVote = submittedTermAndVote
@@ -129,7 +135,8 @@ package struct RaftCore: Sendable {
         forgetOldConfigurations()
         commitSecondVoter()
         committed = commit
-        // A new process has no leader to wait for. If a leader exists, the pre-vote is rejected and a heartbeat arrives soon.
+        // A new process has no leader to wait for. If a leader exists, the pre-vote is rejected and a heartbeat arrives
+        // soon.
         if settings.campaignsEarlyAtStart || isSingleVoter { fastRetryUntil = now + settings.electionMilliseconds }
         electionDeadline = now + randomizedElectionTimeout()
     }
@@ -172,7 +179,8 @@ package struct RaftCore: Sendable {
         case .applied(let index): handleApplied(index)
         case .readRequested(let context): requestRead(context, into: &output)
         case .held(let member, let index): holdAppends(member, from: index)
-        case .sent(let member, let previous, let end): handleHeldSent(to: member, after: previous, upTo: end, into: &output)
+        case .sent(let member, let previous, let end):
+            handleHeldSent(to: member, after: previous, upTo: end, into: &output)
         case .linkLost(let member): handleLinkLost(to: member, into: &output)
         case .memberDown(let member): handleMemberDown(member, into: &output)
         case .disk(let space): updateDiskSpace(space, into: &output)

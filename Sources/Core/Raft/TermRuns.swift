@@ -11,8 +11,8 @@ package struct TermRun: Hashable, Sendable {
     }
 }
 
-/// The term of every log entry, run-length encoded. Terms never decrease along a log, so there is at most one run per leader
-/// since the compaction point.
+/// The term of every log entry, run-length encoded. Terms never decrease along a log, so there is at most one run per
+/// leader since the compaction point.
 package struct TermRuns: Hashable, Sendable {
     /// The position of the last compacted entry, or `.origin`. Its term remains known.
     package private(set) var compacted: LogPosition
@@ -74,8 +74,8 @@ package struct TermRuns: Hashable, Sendable {
 
     package func contains(_ position: LogPosition) -> Bool { term(at: position.index) == position.term }
 
-    /// Returns the last position at or below `index` whose term is at most `term`, or the compaction point if there is none. Used
-    /// to skip whole terms after a rejected append (thesis §3.5; `findConflictByTerm` in etcd-io/raft).
+    /// Returns the last position at or below `index` whose term is at most `term`, or the compaction point if there is
+    /// none. Used to skip whole terms after a rejected append (thesis §3.5; `findConflictByTerm` in etcd-io/raft).
     package func lastPosition(upTo index: Index, termAtMost term: Term) -> LogPosition {
         let end = min(index, last.index)
         guard var slot = slot(of: end) else { return compacted }

@@ -10,7 +10,8 @@ package struct Term: Hashable, Comparable, Sendable, ExpressibleByIntegerLiteral
     package var description: String { String(value) }
 }
 
-/// A Raft log index. The first entry has index 1, and 0 means "before the first entry". Not the same as the v2 store's index.
+/// A Raft log index. The first entry has index 1, and 0 means "before the first entry". Not the same as the v2 store's
+/// index.
 package struct Index: Hashable, Comparable, Sendable, ExpressibleByIntegerLiteral, CustomStringConvertible {
     package var value: UInt64
 
@@ -38,7 +39,9 @@ package struct MemberID: Hashable, Comparable, Sendable, CustomStringConvertible
     /// Nil when `hex` is not 1 to 16 hexadecimal digits.
     package init?(hex: String) {
         // `UInt64.init` also accepts a sign.
-        guard hex.first?.isHexDigit == true, hex.utf8.count <= 16, let value = UInt64(hex, radix: 16) else { return nil }
+        guard hex.first?.isHexDigit == true, hex.utf8.count <= 16, let value = UInt64(hex, radix: 16) else {
+            return nil
+        }
         self.value = value
     }
 }
@@ -57,7 +60,8 @@ package struct ClusterID: Hashable, Sendable, CustomStringConvertible {
     package var description: String { String(value, radix: 16) }
 }
 
-/// The index and term of an entry. Two logs that contain the same position are identical up to it (Log Matching, thesis §3.5).
+/// The index and term of an entry. Two logs that contain the same position are identical up to it (Log Matching, thesis
+/// §3.5).
 package struct LogPosition: Hashable, Sendable {
     package var index: Index
     package var term: Term

@@ -1,6 +1,7 @@
 import HeapModule
 
-/// Numbered requests that each wait for a time or a log index. Adding, removing or taking one costs O(log n), amortised.
+/// Numbered requests that each wait for a time or a log index. Adding, removing or taking one costs O(log n),
+/// amortised.
 package struct DueQueue<Time: Comparable & Sendable>: Sendable {
     /// Ordered by time, and deterministically among equal times.
     private struct Due: Comparable {

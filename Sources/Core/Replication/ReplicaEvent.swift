@@ -10,25 +10,27 @@ package enum ReplicaEvent: Sendable {
     case tick
     /// Proposals from local clients, in order. Each request number is unique, or 0.
     case proposed([EntryPayload])
-    /// Proposals that this member makes from its own knowledge as leader. They are appended now or dropped, and never forwarded
-    /// to the next leader, which may have newer information (etcd#15247). They must not be membership changes.
+    /// Proposals that this member makes from its own knowledge as leader. They are appended now or dropped, and never
+    /// forwarded to the next leader, which may have newer information (etcd#15247). They must not be membership
+    /// changes.
     case leaderProposed([EntryPayload])
     case received(PeerMessage)
     /// A persist request is durable. Requests complete in the order in which they were issued.
     case persisted(PersistTicket)
     /// The state machine has applied all entries up to this position.
     ///
-    /// - requests: The numbers of the local requests applied since the previous `applied` event. Other members' numbers are
-    ///   harmless. May be omitted while `ReplicaMachine.wantsAppliedRequests` is false.
+    /// - requests: The numbers of the local requests applied since the previous `applied` event. Other members' numbers
+    ///   are harmless. May be omitted while `ReplicaMachine.wantsAppliedRequests` is false.
     /// - members: The full member list, if it has changed since the previous `applied` event.
     case applied(LogPosition, requests: [UInt64] = [], members: [Member]? = nil)
-    /// No client is waiting for these requests any more, so they are not proposed (again). Attempts already in flight may still
-    /// commit.
+    /// No client is waiting for these requests any more, so they are not proposed (again). Attempts already in flight
+    /// may still commit.
     case abandoned([UInt64])
     /// Starts a linearizable read. Its number is returned in `readsReleased`.
     case readRequested(UInt64)
-    /// Confirms leadership with a quorum, and waits until the index is committed but not until it is applied. Checks share their
-    /// numbers and result fields with reads. A check fails if this member is not the leader or no quorum responds in time.
+    /// Confirms leadership with a quorum, and waits until the index is committed but not until it is applied. Checks
+    /// share their numbers and result fields with reads. A check fails if this member is not the leader or no quorum
+    /// responds in time.
     case leadershipCheckRequested(UInt64, committed: Index)
     /// No client is waiting for these reads any more.
     case readsAbandoned([UInt64])
@@ -39,15 +41,15 @@ package enum ReplicaEvent: Sendable {
     /// The member's process is down.
     case memberDown(MemberID)
     case transferLeadership(MemberID?)
-    /// The state machine's recent digests, in ascending order. Delivered periodically; each event starts a round of the state
-    /// comparison.
+    /// The state machine's recent digests, in ascending order. Delivered periodically; each event starts a round of the
+    /// state comparison.
     case digests([StateDigest], archives: [ArchiveReport] = [])
     /// The state database has passed a check that began after the last `ReplicaEffects.checkState`.
     case stateSound
     /// The state of the local disk has changed. The initial state is `.free`.
     case disk(DiskSpace)
-    /// The state database is durable up to this index, even across a power failure. `isIdle` means that nothing has changed for a
-    /// while.
+    /// The state database is durable up to this index, even across a power failure. `isIdle` means that nothing has
+    /// changed for a while.
     case stateDurable(Index, isIdle: Bool = false)
     /// The size of the entries written since the previous `logGrew` event.
     case logGrew(bytes: Int)
@@ -59,7 +61,8 @@ package enum ReplicaEvent: Sendable {
     case stateBytes(Int)
     /// The log was compacted up to this position, as requested by `compactLog`.
     case logCompacted(LogPosition)
-    /// A transfer requested by `sendSnapshot` has ended. The position is the snapshot's, or arbitrary if no snapshot was made.
+    /// A transfer requested by `sendSnapshot` has ended. The position is the snapshot's, or arbitrary if no snapshot
+    /// was made.
     case snapshotSent(MemberID, LogPosition, succeeded: Bool)
     /// A complete snapshot was received and verified. The machine responds with `installSnapshot` or `dropSnapshot`.
     case snapshotReceived(from: MemberID, term: Term, LogPosition, Configuration)
@@ -91,17 +94,18 @@ package struct PersistRequest: Sendable {
 
 /// The work that results from events. The caller processes it, then clears and reuses the value.
 package struct ReplicaEffects: Sendable {
-    /// Log writes, in order. A request with no hard state and no entries only delays its `sendAfter` until earlier requests are
-    /// durable.
+    /// Log writes, in order. A request with no hard state and no entries only delays its `sendAfter` until earlier
+    /// requests are durable.
     package var persist: [PersistRequest] = []
     /// Messages that may be sent immediately.
     package var send: [PeerMessage] = []
-    /// Appends whose payloads are no longer cached, at most one per member. The caller reads at least one payload and up to
-    /// `ReplicaSettings.maxMessageBytes` from the log (`LogReader.payloads`), and returns them with `fetched`.
+    /// Appends whose payloads are no longer cached, at most one per member. The caller reads at least one payload and
+    /// up to `ReplicaSettings.maxMessageBytes` from the log (`LogReader.payloads`), and returns them with `fetched`.
     package var fetch: [Message] = []
     /// Entries up to this index are committed and locally durable.
     package var committed: Index?
-    /// Reads that may now be served from the current or any later state. `index` is the read index that they waited for.
+    /// Reads that may now be served from the current or any later state. `index` is the read index that they waited
+    /// for.
     package var readsReleased: [(number: UInt64, index: Index)] = []
     /// Leadership checks that have failed.
     package var readsFailed: [UInt64] = []
@@ -111,8 +115,8 @@ package struct ReplicaEffects: Sendable {
     package var bytesOverQuota: Int?
     /// Members that need a snapshot. The caller reports exactly one `snapshotSent` for each.
     package var sendSnapshot: [MemberID] = []
-    /// Replace the log and the state database with the received snapshot, after all persist requests issued so far. Then report
-    /// `snapshotInstalled`.
+    /// Replace the log and the state database with the received snapshot, after all persist requests issued so far.
+    /// Then report `snapshotInstalled`.
     package var installSnapshot: LogPosition?
     package var dropSnapshot: LogPosition?
     /// Compact the log up to this index, then report `logCompacted`.

@@ -81,8 +81,8 @@ extension ReplicaMachine {
                 sendAfter: batch.sendAfter.map { .raft($0, payloads: []) }))
     }
 
-    /// Sends a message. An append is sent as far as flow control and the cache allow, and the rest is reported to the core as
-    /// held.
+    /// Sends a message. An append is sent as far as flow control and the cache allow, and the rest is reported to the
+    /// core as held.
     private mutating func send(_ message: Message, into effects: inout ReplicaEffects) {
         guard case .append(_, let entries, _) = message.body, let first = entries.first?.position.index else {
             return effects.send.append(.raft(message, payloads: []))
@@ -104,7 +104,9 @@ extension ReplicaMachine {
         if count > 0 { send(message, payloads[..<count], into: &effects) }
     }
 
-    private mutating func send(_ message: Message, _ payloads: ArraySlice<EntryPayload>, into effects: inout ReplicaEffects) {
+    private mutating func send(
+        _ message: Message, _ payloads: ArraySlice<EntryPayload>, into effects: inout ReplicaEffects
+    ) {
         for chunk in AppendSplitter.split(message, Array(payloads), maxBytes: settings.maxMessageBytes) {
             inflights.recordSent(chunk)
             effects.send.append(chunk)
@@ -122,7 +124,9 @@ extension ReplicaMachine {
             return
         }
         send(message, payloads[...], into: &effects)
-        step(.sent(message.to, after: previous.index, upTo: Index(previous.index.value + UInt64(payloads.count))), into: &effects)
+        step(
+            .sent(message.to, after: previous.index, upTo: Index(previous.index.value + UInt64(payloads.count))),
+            into: &effects)
     }
 }
 

@@ -2,8 +2,8 @@ import Codec
 import Members
 import Raft
 
-/// The path of proposals into the log, whether local or forwarded by a peer, and whether appended here or forwarded to the
-/// leader.
+/// The path of proposals into the log, whether local or forwarded by a peer, and whether appended here or forwarded to
+/// the leader.
 extension ReplicaMachine {
     // MARK: Local proposals
 
@@ -26,9 +26,11 @@ extension ReplicaMachine {
         if core.role == .leader, !payloads.isEmpty { _ = append(payloads, isLocal: false, into: &effects) }
     }
 
-    /// Appends the payloads, unless the core rejects them or too many bytes are uncommitted. Entries stay in memory until a
-    /// quorum has them on disk, so when peers' disks are full or very slow, this limit applies backpressure to the proposer.
-    private mutating func append(_ payloads: [EntryPayload], isLocal: Bool, into effects: inout ReplicaEffects) -> Bool {
+    /// Appends the payloads, unless the core rejects them or too many bytes are uncommitted. Entries stay in memory
+    /// until a quorum has them on disk, so when peers' disks are full or very slow, this limit applies backpressure to
+    /// the proposer.
+    private mutating func append(_ payloads: [EntryPayload], isLocal: Bool, into effects: inout ReplicaEffects) -> Bool
+    {
         guard cache.bytes < settings.maxCacheBytes + settings.maxUncommittedBytes else { return false }
         let changes = [ConfigurationChange?](repeating: nil, count: payloads.count)
         var allowed = alarms.enforce(on: payloads)
@@ -64,9 +66,11 @@ extension ReplicaMachine {
             guard let first = payloads.first else { continue }
             if first.isMembership, changes.freeSlots > 0 {
                 changes.add(first, isLocal: true)
-            } else if !append(first.isMembership ? [MembershipCodec.voided(first)] : payloads, isLocal: true, into: &effects) {
-                // The append was rejected, for example during a leadership transfer. The proposals wait for this leader or the
-                // next.
+            } else if !append(
+                first.isMembership ? [MembershipCodec.voided(first)] : payloads, isLocal: true, into: &effects)
+            {
+                // The append was rejected, for example during a leadership transfer. The proposals wait for this leader
+                // or the next.
                 return forwards.requeue(payloads)
             }
         }
@@ -83,9 +87,10 @@ extension ReplicaMachine {
                     || MembershipRules.exceedsLearners($0, in: members, max: maxLearners)
             }
             let payload = isRejected ?? true ? MembershipCodec.voided(next.payload) : next.payload
-            // The core rejects a change until an entry of its term is committed, and during another change or a leadership
-            // transfer.
-            guard let first = step(.proposed([payload.configurationChange]), .proposals([payload]), into: &effects) else {
+            // The core rejects a change until an entry of its term is committed, and during another change or a
+            // leadership transfer.
+            guard let first = step(.proposed([payload.configurationChange]), .proposals([payload]), into: &effects)
+            else {
                 return
             }
             changes.removeFirst()
@@ -144,10 +149,12 @@ extension ReplicaMachine {
             return
         }
         var normalized = message
-        // Derive configuration changes from the payloads, not from the sender's headers, because the payloads are what is
-        // applied.
+        // Derive configuration changes from the payloads, not from the sender's headers, because the payloads are what
+        // is applied.
         if payloads.contains(where: \.isMembership) || entries.contains(where: { $0.change != nil }) {
-            let headers = zip(entries, payloads).map { EntryHeader(position: $0.position, change: $1.configurationChange) }
+            let headers = zip(entries, payloads).map {
+                EntryHeader(position: $0.position, change: $1.configurationChange)
+            }
             normalized.body = .append(previous: previous, entries: headers, commit: commit)
         }
         step(.received(normalized), .message(first: previous.index.next, payloads), into: &effects)
@@ -170,7 +177,8 @@ extension ReplicaMachine {
             }
             let membership = applicable.filter(\.isMembership)
             let queued = membership.prefix(changes.freeSlots)
-            let direct = applicable.filter { !$0.isMembership } + membership.dropFirst(queued.count).map(MembershipCodec.voided)
+            let direct =
+                applicable.filter { !$0.isMembership } + membership.dropFirst(queued.count).map(MembershipCodec.voided)
             // Without an acknowledgement, the sender resends the message to this leader or the next.
             if !direct.isEmpty, !append(direct, isLocal: false, into: &effects) { return }
             for payload in queued { changes.add(payload, isLocal: false) }

@@ -2,9 +2,9 @@ import Codec
 import Members
 import Raft
 
-/// The state machine around `RaftCore`. It attaches payloads to log entries, tracks proposals and reads across leader changes,
-/// and decides when to compact the log. It is synchronous and deterministic: it requests writes, messages and snapshots, but
-/// performs no I/O.
+/// The state machine around `RaftCore`. It attaches payloads to log entries, tracks proposals and reads across leader
+/// changes, and decides when to compact the log. It is synchronous and deterministic: it requests writes, messages and
+/// snapshots, but performs no I/O.
 ///
 /// `+Proposals` has the path of proposals into the log, and `+Output` turns the core's output into effects.
 package struct ReplicaMachine: Sendable {
@@ -13,13 +13,13 @@ package struct ReplicaMachine: Sendable {
     /// The applied member list, including removed members.
     package private(set) var members: [Member]
     package private(set) var applied: LogPosition
-    /// The index of the no-op entry that starts this member's term as leader, or nil if it is not the leader. Once that entry is
-    /// applied, so is every write acknowledged in an earlier term.
+    /// The index of the no-op entry that starts this member's term as leader, or nil if it is not the leader. Once that
+    /// entry is applied, so is every write acknowledged in an earlier term.
     package internal(set) var noOpIndex: Index?
     package internal(set) var comparison: StateComparison
 
-    // These properties are read for every request and are therefore stored. Computing them for an outside caller would first copy
-    // the whole machine.
+    // These properties are read for every request and are therefore stored. Computing them for an outside caller would
+    // first copy the whole machine.
 
     /// The time by which the caller must deliver `tick`, or nil if no timer is running.
     package private(set) var wakeUp: UInt64?
@@ -53,8 +53,8 @@ package struct ReplicaMachine: Sendable {
     /// - Parameters:
     ///   - members: The applied member list.
     ///   - applied: The last position that the state machine has applied.
-    ///   - incarnation: Higher than in all earlier runs of this member, for example the start time in milliseconds. The low 40
-    ///     bits are used. A run counts up from it at each installed snapshot and each exhausted forward counter.
+    ///   - incarnation: Higher than in all earlier runs of this member, for example the start time in milliseconds. The
+    ///     low 40 bits are used. A run counts up from it at each installed snapshot and each exhausted forward counter.
     ///   - unapplied: The membership entries that follow `applied` in the log.
     ///   - isDiverged: Whether an earlier run found that the state differs from the majority's.
     package init(
@@ -87,7 +87,8 @@ package struct ReplicaMachine: Sendable {
         case .leaderProposed(let payloads): proposeAsLeader(payloads, into: &effects)
         case .received(let message): receive(message, into: &effects)
         case .persisted(let ticket): step(.persisted(ticket), into: &effects)
-        case .applied(let position, let requests, let members): handleApplied(position, requests, members, into: &effects)
+        case .applied(let position, let requests, let members):
+            handleApplied(position, requests, members, into: &effects)
         case .abandoned(let requests): forwards.abandon(requests)
         case .readRequested(let number):
             reads.add(number)
@@ -125,14 +126,17 @@ package struct ReplicaMachine: Sendable {
         updateCachedProperties()
     }
 
-    /// Sets the bytes by which the applied state may grow. Call it before each `applied` event, and when the quota changes.
+    /// Sets the bytes by which the applied state may grow. Call it before each `applied` event, and when the quota
+    /// changes.
     package mutating func setQuotaRoom(bytes: Int) { quota.roomBytes = bytes }
 
     private mutating func updateCachedProperties() {
         isSingleVoter = core.isSingleVoter
         wantsAppliedRequests = forwards.sent.count > 0
         wakeUp = core.wakeUp
-        guard core.role != .leader, core.leader != .none, let retryAt = forwards.sent.retryAt(in: core.term) else { return }
+        guard core.role != .leader, core.leader != .none, let retryAt = forwards.sent.retryAt(in: core.term) else {
+            return
+        }
         wakeUp = min(retryAt, wakeUp ?? retryAt)
     }
 
@@ -151,13 +155,15 @@ package struct ReplicaMachine: Sendable {
         if policy.wantsDurableState(committed: core.committed) { effects.makeStateDurable = true }
     }
 
-    /// An outvoted member behaves like one that cannot persist applied state. It votes and acknowledges entries, so the quorum is
-    /// preserved, but it transfers leadership and does not campaign.
+    /// An outvoted member behaves like one that cannot persist applied state. It votes and acknowledges entries, so the
+    /// quorum is preserved, but it transfers leadership and does not campaign.
     private mutating func updateEligibility(into effects: inout ReplicaEffects) {
         step(.disk(comparison.isInMinority && diskSpace == .free ? .logOnly : diskSpace), into: &effects)
     }
 
-    private mutating func compare(_ digests: [StateDigest], _ archives: [ArchiveReport], into effects: inout ReplicaEffects) {
+    private mutating func compare(
+        _ digests: [StateDigest], _ archives: [ArchiveReport], into effects: inout ReplicaEffects
+    ) {
         let configuration = core.configuration
         if let finding = comparison.compare(digests, in: configuration, at: now) {
             effects.findings.append(finding)
@@ -210,7 +216,9 @@ package struct ReplicaMachine: Sendable {
     ///
     /// - Returns: The index of the step's first proposal, or nil if the proposals were rejected.
     @discardableResult
-    mutating func step(_ input: CoreInput, _ source: PayloadSource = .none, into effects: inout ReplicaEffects) -> Index? {
+    mutating func step(_ input: CoreInput, _ source: PayloadSource = .none, into effects: inout ReplicaEffects)
+        -> Index?
+    {
         var output = CoreOutput()
         core.step(input, at: now, into: &output)
         processOutput(output, source, into: &effects)

@@ -9,7 +9,8 @@ package struct Command: Equatable, Sendable {
         case compareAndSwap = 5
         case delete = 6
         case compareAndDelete = 7
-        /// Removes every node that expires at or before `expiration`, or without one the time of the entry (etcd's SYNC).
+        /// Removes every node that expires at or before `expiration`, or without one the time of the entry (etcd's
+        /// SYNC).
         case expire = 8
     }
 
@@ -23,7 +24,8 @@ package struct Command: Equatable, Sendable {
     package var isRecursive = false
     /// Keeps the value, renews the TTL and notifies no watcher. Never set for `create` and `createInOrder`.
     package var isRefresh = false
-    /// In nanoseconds. Only a proposal has it: the leader replaces it with `expiration` before the command enters the log.
+    /// In nanoseconds. Only a proposal has it: the leader replaces it with `expiration` before the command enters the
+    /// log.
     package var ttl: Int64?
     /// A time on the TTL clock in nanoseconds.
     package var expiration: Int64?

@@ -20,16 +20,17 @@ package struct Event: Equatable, Sendable {
     /// The v2 index of the change.
     package var index: UInt64
     package var path: TreePath
-    /// The node after the change. After a removal it has the old node's `created`, `modified` equal to `index`, and no value or
-    /// expiration. After an update of a directory, `modified` is `index` although the stored value does not change, as in etcd.
+    /// The node after the change. After a removal it has the old node's `created`, `modified` equal to `index`, and no
+    /// value or expiration. After an update of a directory, `modified` is `index` although the stored value does not
+    /// change, as in etcd.
     package var node: TreeNode
     package var previous: TreeNode?
     /// The time of the log entry, in nanoseconds since 1970 UTC. The reported `ttl` is relative to it.
     package var time: Int64
     /// A refresh occupies a v2 index but reaches no watcher.
     package var isRefresh: Bool
-    /// Watched paths strictly below a removed directory at which a node existed. Their watchers are notified, as in etcd. Not
-    /// stored.
+    /// Watched paths strictly below a removed directory at which a node existed. Their watchers are notified, as in
+    /// etcd. Not stored.
     package var removedBelow: [TreePath] = []
 
     package init(
@@ -55,8 +56,9 @@ package struct Event: Equatable, Sendable {
 
     /// Whether a watch with a past `waitIndex` finds the event.
     ///
-    /// Unlike a live watcher, it finds hidden keys. The removal of a directory matches every path that has the directory's path
-    /// as a string prefix, including paths that never existed, and `/d2` for `/d`. Both are quirks of etcd's event scan.
+    /// Unlike a live watcher, it finds hidden keys. The removal of a directory matches every path that has the
+    /// directory's path as a string prefix, including paths that never existed, and `/d2` for `/d`. Both are quirks of
+    /// etcd's event scan.
     package func matchesSearch(path watched: TreePath, recursive: Bool) -> Bool {
         guard isVisibleToWatchers else { return false }
         if path == watched || recursive && path.isBelow(watched) { return true }

@@ -9,8 +9,8 @@ enum AncestorLookup: Equatable {
 }
 
 extension KeyTree {
-    /// Looks up the parent first, which settles nearly all cases with one lookup. Otherwise it walks down from the root and stops
-    /// at the first missing ancestor, so a very deep path in an empty tree costs two lookups.
+    /// Looks up the parent first, which settles nearly all cases with one lookup. Otherwise it walks down from the root
+    /// and stops at the first missing ancestor, so a very deep path in an empty tree costs two lookups.
     ///
     /// - Precondition: `path` is not the root and has no node.
     func lookUpAncestors(of path: TreePath) throws(Table.Failure) -> AncestorLookup {
@@ -23,7 +23,8 @@ extension KeyTree {
         return .missing(at: parent)
     }
 
-    /// As in etcd, a file among the ancestors takes precedence over a missing key, and the first missing component is reported.
+    /// As in etcd, a file among the ancestors takes precedence over a missing key, and the first missing component is
+    /// reported.
     func missingKeyError(_ path: TreePath) throws(Table.Failure) -> V2StoreError {
         switch try lookUpAncestors(of: path) {
         case .parentExists: .keyNotFound(path)

@@ -1,8 +1,8 @@
 /// The result of a v2 get.
 package enum GetResult: Equatable, Sendable {
     case file(TreeNode)
-    /// The directory (nil for the root, which has no indexes) and its listing in depth-first order. A directory precedes its
-    /// contents, and siblings are ordered by the bytes of their names.
+    /// The directory (nil for the root, which has no indexes) and its listing in depth-first order. A directory
+    /// precedes its contents, and siblings are ordered by the bytes of their names.
     case directory(TreeNode?, [ListedNode])
 }
 
@@ -23,8 +23,8 @@ package struct ListedNode: Equatable, Sendable {
 extension KeyTree {
     /// Reads a file or lists a directory.
     ///
-    /// Expired nodes remain visible until an expire entry removes them. A hidden node and its subtree are omitted from listings
-    /// of its ancestors, but the requested path may itself be hidden.
+    /// Expired nodes remain visible until an expire entry removes them. A hidden node and its subtree are omitted from
+    /// listings of its ancestors, but the requested path may itself be hidden.
     ///
     /// - Returns: The result, or the error `keyNotFound` (with the first missing component) or `notADirectory`.
     package func get(_ path: TreePath, recursive: Bool) throws(Table.Failure) -> Result<GetResult, V2StoreError> {
@@ -63,7 +63,9 @@ extension KeyTree {
         while let next = stack.popLast() {
             listed.append(next)
             guard next.node.isDirectory else { continue }
-            guard let children = try visibleChildren(of: next.path, depth: next.depth + 1, within: &budget) else { return nil }
+            guard let children = try visibleChildren(of: next.path, depth: next.depth + 1, within: &budget) else {
+                return nil
+            }
             stack.append(contentsOf: children.reversed())
         }
         return listed

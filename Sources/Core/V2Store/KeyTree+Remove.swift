@@ -29,11 +29,11 @@ extension KeyTree {
             try remove(old, at: path, as: .compareAndDelete, withSubtree: false, time: time, watched: watched))
     }
 
-    /// Removes every node that expires at or before `time`. This comes from the log entry, not from a local clock, so all
-    /// members remove the same nodes at the same log index.
+    /// Removes every node that expires at or before `time`. This comes from the log entry, not from a local clock, so
+    /// all members remove the same nodes at the same log index.
     ///
-    /// - Returns: One event per removed node, each with its own index, ordered by expiration and then path. A directory is
-    ///   removed with its subtree, whose nodes produce no events even if they have expired.
+    /// - Returns: One event per removed node, each with its own index, ordered by expiration and then path. A directory
+    ///   is removed with its subtree, whose nodes produce no events even if they have expired.
     package mutating func expire(at time: Int64, watched: WatchedPaths) throws(Table.Failure) -> [Event] {
         var events: [Event] = []
         for due in try table.due(at: time) {

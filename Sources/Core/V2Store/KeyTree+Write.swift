@@ -23,9 +23,10 @@ extension KeyTree {
         return try create(command, at: command.path, time: time)
     }
 
-    /// Handles POST. The child is named after the index of this change, padded to 20 digits so that byte order is creation order.
-    /// The parent may be the root.
-    mutating func createInOrder(_ command: Command, at time: Int64) throws(Table.Failure) -> Result<Event, V2StoreError> {
+    /// Handles POST. The child is named after the index of this change, padded to 20 digits so that byte order is
+    /// creation order. The parent may be the root.
+    mutating func createInOrder(_ command: Command, at time: Int64) throws(Table.Failure) -> Result<Event, V2StoreError>
+    {
         let digits = Array(String(nextIndex).utf8)
         let zeros = [UInt8](repeating: UInt8(ascii: "0"), count: max(0, 20 - digits.count))
         return try create(command, at: command.path.child(zeros + digits), time: time)
@@ -39,7 +40,9 @@ extension KeyTree {
         return .success(try rewrite(old, by: command, as: .update, time: time))
     }
 
-    mutating func compareAndSwap(_ command: Command, at time: Int64) throws(Table.Failure) -> Result<Event, V2StoreError> {
+    mutating func compareAndSwap(_ command: Command, at time: Int64) throws(Table.Failure) -> Result<
+        Event, V2StoreError
+    > {
         let path = command.path
         if path.isRoot { return .failure(.rootIsReadOnly) }
         guard let old = try table.node(at: path) else { return .failure(try missingKeyError(path)) }
@@ -55,7 +58,8 @@ extension KeyTree {
         return try insert(command, at: path, as: .create, time: time)
     }
 
-    /// Inserts a new node and any missing parent directories. As in etcd, those are part of the same change and never get a TTL.
+    /// Inserts a new node and any missing parent directories. As in etcd, those are part of the same change and never
+    /// get a TTL.
     private mutating func insert(
         _ command: Command, at path: TreePath, as action: Event.Action, time: Int64
     ) throws(Table.Failure) -> Result<Event, V2StoreError> {

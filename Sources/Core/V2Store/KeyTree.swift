@@ -1,8 +1,8 @@
 /// The v2 store: a tree of keys with etcd's rules for each operation, error and event.
 ///
-/// Results depend only on the table, the index and the command, with no clock or randomness, so members that apply the same log
-/// hold the same tree. If the table throws, a change may be partly written. The table's owner must then roll it back, or stop,
-/// before using the tree again.
+/// Results depend only on the table, the index and the command, with no clock or randomness, so members that apply the
+/// same log hold the same tree. If the table throws, a change may be partly written. The table's owner must then roll
+/// it back, or stop, before using the tree again.
 package struct KeyTree<Table: NodeTable> {
     package var table: Table
     /// The v2 index: the number of the last change, or zero for a new tree.

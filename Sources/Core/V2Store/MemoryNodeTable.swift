@@ -65,7 +65,8 @@ package struct MemoryNodeTable: NodeTable, Equatable, Sendable {
         return entries.indices.contains(slot) && entries[slot].path == path ? slot : nil
     }
 
-    /// Returns the indexes of all strict descendants. They are contiguous, because they all start with the path and a slash.
+    /// Returns the indexes of all strict descendants. They are contiguous, because they all start with the path and a
+    /// slash.
     private func below(_ path: TreePath) -> Range<Int> {
         let first = path.child([])
         let start = entries.partitioningIndex { $0.path >= first }

@@ -1,6 +1,7 @@
 /// The storage of a `KeyTree`: memory in tests, and write buffers over SQLite in the server and the offline tool.
 ///
-/// The root is not stored. It always exists, is a directory and has no indexes. A table does not enforce any of the tree's rules.
+/// The root is not stored. It always exists, is a directory and has no indexes. A table does not enforce any of the
+/// tree's rules.
 package protocol NodeTable {
     /// The error type of reads and writes; `Never` for the in-memory table.
     associatedtype Failure: Error
@@ -21,7 +22,9 @@ package protocol NodeTable {
     /// Returns the direct children, including hidden ones, ordered by the bytes of their names.
     func children(of path: TreePath) throws(Failure) -> [(path: TreePath, node: TreeNode)]
     /// Like `children(of:)`, but returns nil if the children exceed the budget.
-    func children(of path: TreePath, within budget: inout ListingBudget) throws(Failure) -> [(path: TreePath, node: TreeNode)]?
+    func children(of path: TreePath, within budget: inout ListingBudget) throws(Failure) -> [(
+        path: TreePath, node: TreeNode
+    )]?
     /// Returns the nodes that expire at or before `time`, ordered by expiration and then path.
     func due(at time: Int64) throws(Failure) -> [(path: TreePath, expiration: Int64)]
 }

@@ -1,8 +1,8 @@
-/// Limits on the length and depth of a key, checked before a change enters the log. Each ancestor directory is a node that stores
-/// its full path, so a key costs space quadratic in its length, on every member.
+/// Limits on the length and depth of a key, checked before a change enters the log. Each ancestor directory is a node
+/// that stores its full path, so a key costs space quadratic in its length, on every member.
 ///
-/// etcd 3.4 closes a connection whose request line exceeds 4,096 bytes, so none of its clients has longer keys. The limits are
-/// not checked during apply, so that changing a limit cannot change the result of a logged entry.
+/// etcd 3.4 closes a connection whose request line exceeds 4,096 bytes, so none of its clients has longer keys. The
+/// limits are not checked during apply, so that changing a limit cannot change the result of a logged entry.
 extension TreePath {
     package static let maxBytes = 4096
     package static let maxSegments = 256

@@ -1,8 +1,9 @@
 /// An incremental digest of the whole tree. An update costs time only for the nodes that change.
 ///
-/// Each node and its path are hashed to 128 bits, and the digest is the sum of those hashes. Order does not matter, and a node is
-/// removed by subtracting its hash. The digest detects diverged replicas and corrupt files, but is not collision-resistant
-/// against an attacker. It is stored on disk and compared between members, so the function must never change.
+/// Each node and its path are hashed to 128 bits, and the digest is the sum of those hashes. Order does not matter, and
+/// a node is removed by subtracting its hash. The digest detects diverged replicas and corrupt files, but is not
+/// collision-resistant against an attacker. It is stored on disk and compared between members, so the function must
+/// never change.
 package struct StateHash: Equatable, Sendable {
     package var high: UInt64
     package var low: UInt64
@@ -35,12 +36,16 @@ package struct StateHash: Equatable, Sendable {
     package static func sum(of value: [UInt8]) -> UInt64 { NodeMixer.sum(of: value) }
 
     /// Adds a key of the MVCC store, with its metadata and the `sum(of:)` of its value.
-    package mutating func add(key: [UInt8], created: Int64, modified: Int64, version: Int64, lease: Int64, valueSum: UInt64) {
+    package mutating func add(
+        key: [UInt8], created: Int64, modified: Int64, version: Int64, lease: Int64, valueSum: UInt64
+    ) {
         add(NodeMixer.digest(of: key, created, modified, version, lease, valueSum))
     }
 
     /// - Precondition: The same key state was added.
-    package mutating func remove(key: [UInt8], created: Int64, modified: Int64, version: Int64, lease: Int64, valueSum: UInt64) {
+    package mutating func remove(
+        key: [UInt8], created: Int64, modified: Int64, version: Int64, lease: Int64, valueSum: UInt64
+    ) {
         subtract(NodeMixer.digest(of: key, created, modified, version, lease, valueSum))
     }
 
@@ -86,7 +91,9 @@ private struct NodeMixer {
         return mixer.first ^ mixer.second
     }
 
-    static func digest(of key: [UInt8], _ created: Int64, _ modified: Int64, _ version: Int64, _ lease: Int64, _ sum: UInt64)
+    static func digest(
+        of key: [UInt8], _ created: Int64, _ modified: Int64, _ version: Int64, _ lease: Int64, _ sum: UInt64
+    )
         -> StateHash
     {
         var mixer = NodeMixer()

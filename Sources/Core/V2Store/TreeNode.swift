@@ -7,7 +7,8 @@ package struct TreeNode: Equatable, Sendable {
     package var created: UInt64
     /// The v2 index of its last set, create, update or compareAndSwap.
     package var modified: UInt64
-    /// The expiration time in nanoseconds on the TTL clock (in an `Event`: since 1970 UTC), or nil if the node has no TTL.
+    /// The expiration time in nanoseconds on the TTL clock (in an `Event`: since 1970 UTC), or nil if the node has no
+    /// TTL.
     package var expiration: Int64?
 
     package init(isDirectory: Bool, value: [UInt8] = [], created: UInt64, modified: UInt64, expiration: Int64? = nil) {

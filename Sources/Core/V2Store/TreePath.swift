@@ -2,8 +2,8 @@ import MVCC
 
 /// The normalized path of a node in the key tree, such as `/a/b`. The root has no bytes.
 ///
-/// Keys are bytes, not strings: as in etcd, a key that is not valid UTF-8 is kept unchanged. A path has no empty, `.` or `..`
-/// segments. The handler that accepts a path must normalize it first.
+/// Keys are bytes, not strings: as in etcd, a key that is not valid UTF-8 is kept unchanged. A path has no empty, `.`
+/// or `..` segments. The handler that accepts a path must normalize it first.
 package struct TreePath: Hashable, Sendable {
     /// Empty for the root. Otherwise each segment is preceded by a slash, and there is no trailing slash.
     package let bytes: [UInt8]
@@ -67,8 +67,8 @@ package struct TreePath: Hashable, Sendable {
 }
 
 extension TreePath {
-    /// Hashes the bytes as one buffer. `Array` hashes and compares element by element, which is slow for a lookup made on every
-    /// change.
+    /// Hashes the bytes as one buffer. `Array` hashes and compares element by element, which is slow for a lookup made
+    /// on every change.
     package func hash(into hasher: inout Hasher) { bytes.withUnsafeBytes { hasher.combine(bytes: $0) } }
 
     package static func == (left: TreePath, right: TreePath) -> Bool {

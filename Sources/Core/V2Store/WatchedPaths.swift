@@ -1,6 +1,7 @@
 import Algorithms
 
-/// The reference-counted set of watched paths. A recursive removal uses it to find the watchers that it may have to notify.
+/// The reference-counted set of watched paths. A recursive removal uses it to find the watchers that it may have to
+/// notify.
 ///
 /// Paths are sorted by bytes, so the descendants of a path form one range that binary search finds.
 package struct WatchedPaths: Equatable, Sendable {

@@ -12,8 +12,8 @@ package struct BcryptHash: Equatable, Sendable {
 
     package static let costs = 4...31
     package static let defaultCost = 10
-    /// The highest cost that a server computes unless its own `--bcrypt-cost` is higher. Each step doubles the time, and one
-    /// login at cost 31 would hold up all others for days.
+    /// The highest cost that a server computes unless its own `--bcrypt-cost` is higher. Each step doubles the time,
+    /// and one login at cost 31 would hold up all others for days.
     package static let maxForeignCost = 15
     package static let saltBytes = 16
     /// bcrypt ignores the rest of a password.
@@ -36,13 +36,16 @@ package struct BcryptHash: Equatable, Sendable {
     }
 
     /// Hashes a password. Returns nil for a password that bcrypt cannot represent, and if the library fails.
-    package init?(of password: [UInt8], cost: Int, salt: [UInt8] = (0..<saltBytes).map { _ in .random(in: .min ... .max) }) {
+    package init?(
+        of password: [UInt8], cost: Int, salt: [UInt8] = (0..<saltBytes).map { _ in .random(in: .min ... .max) }
+    ) {
         guard Self.canRepresent(password), Self.costs.contains(cost) else { return nil }
         var setting = [CChar](repeating: 0, count: Int(CRYPT_GENSALT_OUTPUT_SIZE))
         let size = Int32(setting.count)
         let isMade = setting.withUnsafeMutableBufferPointer {
             crypt_gensalt_rn(
-                "$2b$", UInt(cost), salt.map(CChar.init(truncatingIfNeeded:)), Int32(salt.count), $0.baseAddress, size) != nil
+                "$2b$", UInt(cost), salt.map(CChar.init(truncatingIfNeeded:)), Int32(salt.count), $0.baseAddress, size)
+                != nil
         }
         let costAndSalt = setting[4..<Self.prefixLength + Self.saltLength].map(UInt8.init(truncatingIfNeeded:))
         guard isMade, let hash = Self.compute(password, costAndSalt) else { return nil }
@@ -50,15 +53,20 @@ package struct BcryptHash: Equatable, Sendable {
     }
 
     /// Whether a hash depends on the whole password. A C string ends at its first zero byte.
-    package static func canRepresent(_ password: [UInt8]) -> Bool { password.count <= maxPasswordBytes && !password.contains(0) }
+    package static func canRepresent(_ password: [UInt8]) -> Bool {
+        password.count <= maxPasswordBytes && !password.contains(0)
+    }
 
     /// As in etcd, only the first 72 bytes of the password count. A zero byte among them never matches.
     package func matches(_ password: [UInt8]) -> Bool {
         let password = Array(password.prefix(Self.maxPasswordBytes))
-        guard let hash = Self.compute(password, Array(text[4..<Self.prefixLength + Self.saltLength])) else { return false }
+        guard let hash = Self.compute(password, Array(text[4..<Self.prefixLength + Self.saltLength])) else {
+            return false
+        }
         // `SymmetricKey` compares in constant time. The salt is left out, because the library clears its unused bits.
         let isEqual =
-            SymmetricKey(data: Array(hash.suffix(Self.keyLength))) == SymmetricKey(data: Array(text.suffix(Self.keyLength)))
+            SymmetricKey(data: Array(hash.suffix(Self.keyLength)))
+            == SymmetricKey(data: Array(text.suffix(Self.keyLength)))
         return isEqual && Self.canRepresent(password)
     }
 
@@ -68,7 +76,9 @@ package struct BcryptHash: Equatable, Sendable {
         var workArea = [UInt8](repeating: 0, count: Int(crypt_data_bytes()))
         return workArea.withUnsafeMutableBytes { area -> [UInt8]? in
             let setting = terminated(Array("$2b$".utf8) + costAndSalt)
-            guard let result = crypt_rn(terminated(password), setting, area.baseAddress, Int32(area.count)) else { return nil }
+            guard let result = crypt_rn(terminated(password), setting, area.baseAddress, Int32(area.count)) else {
+                return nil
+            }
             return Array(String(cString: result).utf8)
         }
     }

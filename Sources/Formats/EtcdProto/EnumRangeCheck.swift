@@ -3,8 +3,8 @@ import SwiftProtobuf
 
 /// Rejects a message that has an enum number beyond 32 bits.
 ///
-/// SwiftProtobuf 1.39 accepts such a number in JSON. Its binary encoder then sizes the buffer for the lower 32 bits but writes all
-/// 64, which overflows the buffer.
+/// SwiftProtobuf 1.39 accepts such a number in JSON. Its binary encoder then sizes the buffer for the lower 32 bits but
+/// writes all 64, which overflows the buffer.
 package enum EnumRangeCheck {
     /// - Throws: `JSONDecodingError.numberRange`.
     package static func run(on message: some SwiftProtobuf.Message) throws {
@@ -42,7 +42,8 @@ private struct EnumRangeVisitor: SwiftProtobuf.Visitor {
     }
 
     mutating func visitMapField<Key, Value>(
-        fieldType: _ProtobufMessageMap<Key, Value>.Type, value: _ProtobufMessageMap<Key, Value>.BaseType, fieldNumber: Int
+        fieldType: _ProtobufMessageMap<Key, Value>.Type, value: _ProtobufMessageMap<Key, Value>.BaseType,
+        fieldNumber: Int
     ) throws {
         for element in value.values { try element.traverse(visitor: &self) }
     }

@@ -2,8 +2,8 @@ import CCommit
 
 /// The version numbers of this build, all in one place.
 package enum BuildVersion {
-    /// The etcd release whose API and behaviour etclite follows. Clients and scripts compare it; `--etcd-version` overrides what
-    /// clients see.
+    /// The etcd release whose API and behaviour etclite follows. Clients and scripts compare it; `--etcd-version`
+    /// overrides what clients see.
     package static let etcdCompatibility = "3.7.1"
 
     /// The release of this program, as a semantic version.

@@ -1,7 +1,7 @@
 /// Generates completion scripts for bash, zsh and fish.
 ///
-/// All three scan the words before the cursor in the same way: a command name descends one level, and an option with a value
-/// consumes the next word. In the scripts, `place` is the command path so far, with a slash before each command.
+/// All three scan the words before the cursor in the same way: a command name descends one level, and an option with a
+/// value consumes the next word. In the scripts, `place` is the command path so far, with a slash before each command.
 struct Completion {
     /// The options, subcommands and operands available at one command path.
     struct CommandScope {
@@ -16,11 +16,14 @@ struct Completion {
 
     init(_ manual: ProgramManual) {
         self.manual = manual
-        var scopes = [CommandScope(path: "", options: manual.options.flatMap(\.options), commands: manual.commands, words: [])]
+        var scopes = [
+            CommandScope(path: "", options: manual.options.flatMap(\.options), commands: manual.commands, words: [])
+        ]
         func add(_ commands: [ProgramManual.Command], below path: String) {
             for command in commands {
                 let own = path + "/" + command.name
-                scopes.append(CommandScope(path: own, options: command.options, commands: command.commands, words: command.words))
+                scopes.append(
+                    CommandScope(path: own, options: command.options, commands: command.commands, words: command.words))
                 add(command.commands, below: own)
             }
         }
@@ -46,8 +49,8 @@ struct Completion {
         }
     }
 
-    /// The `case` branches of the scan, shared by bash and zsh: an option with a value sets `want`, and a command extends
-    /// `place`.
+    /// The `case` branches of the scan, shared by bash and zsh: an option with a value sets `want`, and a command
+    /// extends `place`.
     private var walk: String {
         scopes.flatMap { scope in
             values(at: scope).map { patterns, kind in
@@ -151,13 +154,15 @@ struct Completion {
     var fish: String {
         var lines = ["# fish completion for \(names.joined(separator: ", "))", "function \(function)_place"]
         lines += [
-            "    set -l place ''", "    set -l want ''", "    set -l words (commandline -opc)", "    for word in $words[2..-1]",
+            "    set -l place ''", "    set -l want ''", "    set -l words (commandline -opc)",
+            "    for word in $words[2..-1]",
             "        if test -n \"$want\"", "            set want ''", "            continue", "        end",
             "        set word (string replace -r '^--' '-' -- $word)", "        switch \"$place $word\"",
         ]
         for scope in scopes {
             for (patterns, kind) in values(at: scope) {
-                lines.append("            case " + patterns.map { Self.quoted("\(scope.path) \($0)") }.joined(separator: " "))
+                lines.append(
+                    "            case " + patterns.map { Self.quoted("\(scope.path) \($0)") }.joined(separator: " "))
                 lines.append("                set want \(Self.quoted(kind))")
             }
             for command in scope.commands {
@@ -170,13 +175,17 @@ struct Completion {
             lines.append("complete -c \(name) -f")
             for scope in scopes {
                 let condition = "-n 'test (\(function)_place) = \"\(scope.path)\"'"
-                for option in scope.options { lines.append("complete -c \(name) \(condition) \(Self.fishOption(option))") }
+                for option in scope.options {
+                    lines.append("complete -c \(name) \(condition) \(Self.fishOption(option))")
+                }
                 for command in scope.commands {
                     lines.append(
-                        "complete -c \(name) \(condition) -a \(Self.quoted(command.name)) -d \(Self.quoted(command.summary))")
+                        "complete -c \(name) \(condition) -a \(Self.quoted(command.name)) -d \(Self.quoted(command.summary))"
+                    )
                 }
                 if !scope.words.isEmpty {
-                    lines.append("complete -c \(name) \(condition) -a \(Self.quoted(scope.words.joined(separator: " ")))")
+                    lines.append(
+                        "complete -c \(name) \(condition) -a \(Self.quoted(scope.words.joined(separator: " ")))")
                 }
             }
         }
@@ -185,7 +194,8 @@ struct Completion {
 
     private static func fishOption(_ option: ProgramManual.Option) -> String {
         let names = option.names.map {
-            $0.hasPrefix("--") ? "-l \($0.dropFirst(2))" : $0.count == 2 ? "-s \($0.dropFirst())" : "-o \($0.dropFirst())"
+            $0.hasPrefix("--")
+                ? "-l \($0.dropFirst(2))" : $0.count == 2 ? "-s \($0.dropFirst())" : "-o \($0.dropFirst())"
         }
         let value =
             switch option.value {
@@ -200,12 +210,14 @@ struct Completion {
 
     // MARK: Quoting
 
-    /// Single-quotes a string for bash, zsh and fish. Only the quote needs escaping (and in fish the backslash, which none of our
-    /// texts contains).
+    /// Single-quotes a string for bash, zsh and fish. Only the quote needs escaping (and in fish the backslash, which
+    /// none of our texts contains).
     private static func quoted(_ text: String) -> String {
         "'" + text.split(separator: "'", omittingEmptySubsequences: false).joined(separator: "'\"'\"'") + "'"
     }
 
     /// Formats `word:description` for zsh's `_describe`.
-    private static func described(_ word: String, _ summary: String) -> String { word + ":" + summary.replacing(":", with: " -") }
+    private static func described(_ word: String, _ summary: String) -> String {
+        word + ":" + summary.replacing(":", with: " -")
+    }
 }

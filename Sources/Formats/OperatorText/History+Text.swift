@@ -3,14 +3,22 @@ import History
 
 /// Formats nanoseconds since 1970 UTC. An entry without a time has 0.
 package enum TimeText {
-    package static func exact(_ time: Int64) -> String { time == 0 ? "unknown" : RFC3339(nanoseconds: time).text(.nanoseconds) }
-    package static func precise(_ time: Int64) -> String { time == 0 ? "-" : RFC3339(nanoseconds: time).text(.microseconds) }
-    package static func seconds(_ time: Int64) -> String { time == 0 ? "-" : RFC3339(seconds: time / 1_000_000_000).text() }
+    package static func exact(_ time: Int64) -> String {
+        time == 0 ? "unknown" : RFC3339(nanoseconds: time).text(.nanoseconds)
+    }
+    package static func precise(_ time: Int64) -> String {
+        time == 0 ? "-" : RFC3339(nanoseconds: time).text(.microseconds)
+    }
+    package static func seconds(_ time: Int64) -> String {
+        time == 0 ? "-" : RFC3339(seconds: time / 1_000_000_000).text()
+    }
 }
 
 extension HistoryPosition {
     /// For example `index 42 (revision 17, 2026-11-21T11:22:33Z)`.
-    package var text: String { "index \(index) (revision \(revision)\(time == 0 ? "" : ", " + TimeText.seconds(time)))" }
+    package var text: String {
+        "index \(index) (revision \(revision)\(time == 0 ? "" : ", " + TimeText.seconds(time)))"
+    }
 }
 
 extension RetainedWindow {

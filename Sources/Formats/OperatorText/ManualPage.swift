@@ -9,7 +9,8 @@ extension ProgramManual {
             lines.append(".B " + Self.escaped(line))
         }
         for section in sections.prefix(1) { lines += Self.lines(of: section) }
-        for (title, commands) in [("COMMANDS OF ETCLITE", ownCommands), ("COMMANDS", sharedCommands)] where !commands.isEmpty {
+        for (title, commands) in [("COMMANDS OF ETCLITE", ownCommands), ("COMMANDS", sharedCommands)]
+        where !commands.isEmpty {
             lines.append(".SH \(title)")
             for command in commands { lines += Self.lines(of: command, under: "") }
         }
@@ -30,7 +31,8 @@ extension ProgramManual {
         if !command.commands.isEmpty { return command.commands.flatMap { Self.lines(of: $0, under: fullName) } }
         let operands = command.operands.trimmedBlanks
         var lines = [
-            ".TP", "\\fB\(escaped(fullName))\\fR" + (operands.isEmpty ? "" : " " + escaped(operands)), Self.text(command.summary),
+            ".TP", "\\fB\(escaped(fullName))\\fR" + (operands.isEmpty ? "" : " " + escaped(operands)),
+            Self.text(command.summary),
         ]
         if !command.examples.isEmpty { lines += [".IP", ".nf"] + command.examples.map(example) + [".fi"] }
         guard !command.options.isEmpty else { return lines }
@@ -41,7 +43,9 @@ extension ProgramManual {
 
     private static func lines(of option: Option) -> [String] {
         let value = option.value == .none ? "" : " \\fIvalue\\fR"
-        return [".TP", option.names.map { "\\fB\(escaped($0))\\fR" }.joined(separator: ", ") + value, text(option.summary)]
+        return [
+            ".TP", option.names.map { "\\fB\(escaped($0))\\fR" }.joined(separator: ", ") + value, text(option.summary),
+        ]
     }
 
     private static func lines(of section: Section) -> [String] {
@@ -68,7 +72,9 @@ extension ProgramManual {
     /// Keeps the quotes straight, so that the line can be pasted into a shell.
     private static func example(_ line: String) -> String { text(line).replacing("'", with: "\\(aq") }
 
-    private static func escaped(_ text: String) -> String { text.replacing("\\", with: "\\e").replacing("-", with: "\\-") }
+    private static func escaped(_ text: String) -> String {
+        text.replacing("\\", with: "\\e").replacing("-", with: "\\-")
+    }
 }
 
 extension String {

@@ -18,7 +18,8 @@ package enum SafeText {
         return text
     }
 
-    /// Keeps line breaks and tabs, and escapes the other unsafe characters as JSON does, so that JSON keeps its meaning.
+    /// Keeps line breaks and tabs, and escapes the other unsafe characters as JSON does, so that JSON keeps its
+    /// meaning.
     package static func printable(_ text: String) -> String {
         if text.utf8.allSatisfy({ isPrintableASCII($0) || $0 == UInt8(ascii: "\n") }) { return text }
         var result = ""
@@ -41,10 +42,12 @@ package enum SafeText {
         return Array(parts.joined(separator: [0]))
     }
 
-    /// Returns one word for a POSIX shell, zsh or fish. zsh expands `=ls`, and in fish a backslash escapes even within single quotes.
+    /// Returns one word for a POSIX shell, zsh or fish. zsh expands `=ls`, and in fish a backslash escapes even within
+    /// single quotes.
     package static func shellQuoted(_ text: String) -> String {
         let isPlain = text.unicodeScalars.allSatisfy {
-            $0.isASCII && ($0.properties.isAlphabetic || ("0"..."9").contains($0) || "-_./:@=,+".unicodeScalars.contains($0))
+            $0.isASCII
+                && ($0.properties.isAlphabetic || ("0"..."9").contains($0) || "-_./:@=,+".unicodeScalars.contains($0))
         }
         if isPlain, !text.isEmpty, !text.hasPrefix("=") { return text }
         return "'" + text.unicodeScalars.map { $0 == "'" || $0 == "\\" ? "'\\\($0)'" : String($0) }.joined() + "'"
@@ -59,7 +62,8 @@ package enum SafeText {
         }
     }
 
-    /// Whether the bytes are UTF-8 without the control characters that indicate binary data. Colored logs count as text.
+    /// Whether the bytes are UTF-8 without the control characters that indicate binary data. Colored logs count as
+    /// text.
     package static func isText(_ bytes: ArraySlice<UInt8>) -> Bool {
         bytes.allSatisfy { $0 >= 0x20 || $0 == 0x09 || $0 == 0x0a || $0 == 0x0d || $0 == 0x1b } && isUTF8(bytes)
     }

@@ -1,6 +1,7 @@
 /// The comparison behind the suggestions for a misspelt flag or command.
 package enum Spelling {
-    /// The Levenshtein distance, or `Int.max` if the lengths differ by more than 2, so that very long names cost no time.
+    /// The Levenshtein distance, or `Int.max` if the lengths differ by more than 2, so that very long names cost no
+    /// time.
     package static func distance(_ left: String, _ right: String) -> Int {
         let left = Array(left)
         let right = Array(right)

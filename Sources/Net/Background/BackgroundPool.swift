@@ -2,12 +2,14 @@ import NIOCore
 
 /// Threads for work that must not run on an event loop. They start on demand and end when idle, and clients take turns.
 ///
-/// No job is rejected. If the system allows no further thread, a pool makes do with those that it has, or borrows the spare one.
-/// Work that may hang, or of which clients can cause any amount, does not share a limited pool with the cluster's own work.
+/// No job is rejected. If the system allows no further thread, a pool makes do with those that it has, or borrows the
+/// spare one. Work that may hang, or of which clients can cause any amount, does not share a limited pool with the
+/// cluster's own work.
 ///
 /// `@unchecked Sendable`: the variables are accessed only while the mutex of `changed` is held.
 package final class BackgroundPool: TaskExecutor, @unchecked Sendable {
-    /// The member's own jobs, whose owners bound their number. Each gets a thread, because it may hang on a file system.
+    /// The member's own jobs, whose owners bound their number. Each gets a thread, because it may hang on a file
+    /// system.
     package static let member = BackgroundPool(name: "background", maxThreads: .max)
     /// The same for long copies of the state.
     package static let copies = BackgroundPool(name: "copy", maxThreads: .max, isLowPriority: true)

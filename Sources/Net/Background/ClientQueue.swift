@@ -45,7 +45,9 @@ package struct ClientQueue<Element: Sendable>: Sendable {
     package mutating func remove(_ number: UInt64) -> Element? {
         guard let (host, ticket, element) = entries.removeValue(forKey: number) else { return nil }
         hosts[host]?.numbers.remove(ticket)
-        if hosts[host]?.numbers.isEmpty == true, let queue = hosts.removeValue(forKey: host) { turns.remove(queue.turn) }
+        if hosts[host]?.numbers.isEmpty == true, let queue = hosts.removeValue(forKey: host) {
+            turns.remove(queue.turn)
+        }
         return element
     }
 }

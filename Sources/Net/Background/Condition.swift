@@ -2,9 +2,9 @@ import Glibc
 
 /// A condition variable with its mutex.
 ///
-/// The awaited state is either guarded by this mutex (`withLock`, and the closure of `notifyAll`) or synchronized by itself, such
-/// as an atomic. In the second case, change the state first and then call `notifyAll`. No wake-up is lost, because a waiter holds
-/// the mutex from its check until it sleeps, and `notifyAll` takes the mutex.
+/// The awaited state is either guarded by this mutex (`withLock`, and the closure of `notifyAll`) or synchronized by
+/// itself, such as an atomic. In the second case, change the state first and then call `notifyAll`. No wake-up is lost,
+/// because a waiter holds the mutex from its check until it sleeps, and `notifyAll` takes the mutex.
 ///
 /// `@unchecked Sendable`: the pointers never change, and pthread synchronizes what they point to.
 package final class Condition: @unchecked Sendable {
@@ -41,8 +41,8 @@ package final class Condition: @unchecked Sendable {
         return body()
     }
 
-    /// Runs `change` with the mutex held, then makes all waiters check again. The caller must not hold a lock that a waiter's
-    /// check takes.
+    /// Runs `change` with the mutex held, then makes all waiters check again. The caller must not hold a lock that a
+    /// waiter's check takes.
     package func notifyAll(after change: () -> Void = {}) {
         withLock(change)
         pthread_cond_broadcast(condition)

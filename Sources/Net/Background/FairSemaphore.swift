@@ -1,10 +1,11 @@
 import NIOConcurrencyHelpers
 import NIOCore
 
-/// Limits the operations of one kind that are in progress on all event loops. Further ones wait without blocking, their clients
-/// take turns, and none is rejected.
+/// Limits the operations of one kind that are in progress on all event loops. Further ones wait without blocking, their
+/// clients take turns, and none is rejected.
 package final class FairSemaphore: Sendable {
-    /// A place in the queue, and then the right to run. Releasing the object gives up either. Confined to its event loop.
+    /// A place in the queue, and then the right to run. Releasing the object gives up either. Confined to its event
+    /// loop.
     package final class Permit {
         fileprivate var onGrant: ((Permit) -> Void)?
         fileprivate var release = {}
@@ -33,17 +34,19 @@ package final class FairSemaphore: Sendable {
     private let reserve: Int
     private let state = NIOLockedValueBox(State())
 
-    /// - Parameter reserve: Further permits, each for a host that has no other. One host then cannot keep the others waiting with
-    ///   operations that take long.
+    /// - Parameter reserve: Further permits, each for a host that has no other. One host then cannot keep the others
+    ///   waiting with operations that take long.
     package init(limit: Int, reserve: Int = 0) {
         self.limit = limit
         self.reserve = reserve
-     }
+    }
 
     package var hasWaiters: Bool { state.withLockedValue { $0.waiting.count > 0 } }
 
     /// - Parameter onGrant: Called on `loop` in a later tick, unless the permit is granted at once or released first.
-    package func acquire(from address: [UInt8], on loop: any EventLoop, orLater onGrant: @escaping (Permit) -> Void) -> Permit {
+    package func acquire(from address: [UInt8], on loop: any EventLoop, orLater onGrant: @escaping (Permit) -> Void)
+        -> Permit
+    {
         let permit = Permit()
         let host = Queue.host(of: address)
         let grant: () -> Void = { [weak permit] in

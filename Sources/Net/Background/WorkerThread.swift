@@ -1,7 +1,8 @@
 import CCrashReport
 import Glibc
 
-/// A dedicated thread for blocking work: an fsync must block neither an event loop nor a thread of the Swift concurrency pool.
+/// A dedicated thread for blocking work: an fsync must block neither an event loop nor a thread of the Swift
+/// concurrency pool.
 package final class WorkerThread: Sendable {
     private let handle: pthread_t
 
@@ -64,8 +65,9 @@ package final class WorkerThread: Sendable {
     /// Lets the crash report cover an overflow of the calling thread's stack.
     package static func reportStackOverflows() { etclite_add_signal_stack() }
 
-    /// Lowers the calling thread's priority (per thread on Linux) below that of the loop and the log thread, which clients wait
-    /// for. The difference is small, so that the thread does not starve on a busy host; eventually a client waits for it too.
+    /// Lowers the calling thread's priority (per thread on Linux) below that of the loop and the log thread, which
+    /// clients wait for. The difference is small, so that the thread does not starve on a busy host; eventually a
+    /// client waits for it too.
     package static func lowerPriority() { _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 4) }
 
     package func join() { pthread_join(handle, nil) }

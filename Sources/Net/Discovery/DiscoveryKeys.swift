@@ -44,7 +44,9 @@ struct DiscoveryKeys: DiscoveryRegistry {
     func state() async throws -> DiscoveryState {
         let (size, _) = try await fetch("GET", "/_config/size?quorum=false&recursive=false&sorted=false")
         if size.errorCode == ErrorCode.keyNotFound { throw DiscoveryError.sizeKeyNotFound }
-        guard let text = size.node?.value else { throw size.errorCode == nil ? DiscoveryError.badEndpoint : size.rejection }
+        guard let text = size.node?.value else {
+            throw size.errorCode == nil ? DiscoveryError.badEndpoint : size.rejection
+        }
         guard text.utf8.allSatisfy({ (0x30...0x39).contains($0) }), let count = Int(text),
             (1...DiscoveryState.maxSize).contains(count)
         else {
@@ -56,12 +58,14 @@ struct DiscoveryKeys: DiscoveryRegistry {
         let registered = (node.nodes ?? []).filter { $0.name != "_config" }.map {
             DiscoveryState.Registration(id: $0.name, value: $0.value ?? "", createdIndex: $0.createdIndex ?? 0)
         }
-        return DiscoveryState(size: count, registered: registered.sorted { $0.createdIndex < $1.createdIndex }, index: index)
+        return DiscoveryState(
+            size: count, registered: registered.sorted { $0.createdIndex < $1.createdIndex }, index: index)
     }
 
     /// - Returns: False if the key already existed.
     func register(_ id: String, _ value: String) async throws -> Bool {
-        let (decoded, _) = try await fetch("PUT", "/\(id)?prevExist=false", form: "value=\(GoText.queryEscaped(value.utf8))")
+        let (decoded, _) = try await fetch(
+            "PUT", "/\(id)?prevExist=false", form: "value=\(GoText.queryEscaped(value.utf8))")
         if decoded.errorCode == ErrorCode.nodeExists { return false }
         guard decoded.errorCode == nil else { throw decoded.rejection }
         return true
@@ -79,7 +83,9 @@ struct DiscoveryKeys: DiscoveryRegistry {
         }
     }
 
-    private func fetch(_ method: String, _ target: String, form: String? = nil) async throws -> (KeysResponse, index: UInt64) {
+    private func fetch(_ method: String, _ target: String, form: String? = nil) async throws -> (
+        KeysResponse, index: UInt64
+    ) {
         let response: HTTPClientResponse
         do {
             response = try await send(method, target, form: form, seconds: Self.requestTimeoutSeconds)

@@ -1,11 +1,11 @@
 import GoCompat
 import HTTPTransport
 
-/// A directory in another cluster where the initial members of a new cluster register and find each other: a discovery URL in the
-/// v2 store, or a token in the v3 store.
+/// A directory in another cluster where the initial members of a new cluster register and find each other: a discovery
+/// URL in the v2 store, or a token in the v3 store.
 ///
-/// The directory is reread after each change instead of counting events. So a registration that an operator deletes is forgotten,
-/// and one made before a crash is found again.
+/// The directory is reread after each change instead of counting events. So a registration that an operator deletes is
+/// forgotten, and one made before a crash is found again.
 package struct DiscoveryToken: Sendable {
     /// The URL or the endpoints, as given.
     package let text: String
@@ -29,7 +29,9 @@ package struct DiscoveryToken: Sendable {
             var path = url.target.prefix { $0 != "?" }
             while path.hasSuffix("/") { path.removeLast() }
             url = url.with(target: String(path))
-            if !proxy.isEmpty { url = try url.through(try HTTPURL(parsing: proxy.contains("://") ? proxy : "http://" + proxy)) }
+            if !proxy.isEmpty {
+                url = try url.through(try HTTPURL(parsing: proxy.contains("://") ? proxy : "http://" + proxy))
+            }
             keys = DiscoveryKeys(directory: url, http: http)
         } catch {
             throw .rejected(error.description)
@@ -50,7 +52,8 @@ package struct DiscoveryToken: Sendable {
     package struct Registrations: Equatable, Sendable {
         /// Each is one or more `name=url`, comma separated.
         package let values: [String]
-        /// Whether this member was already registered by an earlier process, which may or may not have completed the bootstrap.
+        /// Whether this member was already registered by an earlier process, which may or may not have completed the
+        /// bootstrap.
         package var wasRegistered = false
     }
 
@@ -79,7 +82,9 @@ package struct DiscoveryToken: Sendable {
                 let initialMembers = state.registered.prefix(state.size)
                 if let own {
                     guard let registered = initialMembers.first(where: { $0.id == own.id }) else {
-                        if initialMembers.count == state.size { throw DiscoveryError.clusterIsFull(initialMembers.map(\.value)) }
+                        if initialMembers.count == state.size {
+                            throw DiscoveryError.clusterIsFull(initialMembers.map(\.value))
+                        }
                         // The service may return a stale listing after the registration succeeded.
                         if try await !keys.register(own.id, own.value) {
                             if !progress.isRegistered { wasRegistered = true }
@@ -104,7 +109,9 @@ package struct DiscoveryToken: Sendable {
                 failures += 1
                 let seconds = 1 << min(failures, maxBackoffExponent)
                 let step = progress.isRegistered ? "waiting for other nodes" : "cluster status check"
-                log("\(step): error connecting to \(text), retrying in \(GoFormat.duration(.seconds(seconds))) (\(error.reason))")
+                log(
+                    "\(step): error connecting to \(text), retrying in \(GoFormat.duration(.seconds(seconds))) (\(error.reason))"
+                )
                 try await Task.sleep(for: .seconds(seconds))
             }
         }
@@ -120,7 +127,9 @@ private struct Progress {
     var count = -1
 
     mutating func report(_ ids: [String], size: Int) {
-        for id in ids where known.insert(id).inserted { log("found \(id == own ? "self" : "peer") \(id) in the cluster") }
+        for id in ids where known.insert(id).inserted {
+            log("found \(id == own ? "self" : "peer") \(id) in the cluster")
+        }
         known.formIntersection(ids)
         if ids.count == size {
             log("found \(size) needed peer(s)")

@@ -33,10 +33,12 @@ actor V3DiscoveryKeys: DiscoveryRegistry {
 
     func state() async throws -> DiscoveryState {
         guard let stored = try await range(prefix + "/_config/size").first else { throw DiscoveryError.sizeKeyNotFound }
-        guard let size = Int(String(decoding: stored.value, as: UTF8.self)), (1...DiscoveryState.maxSize).contains(size) else {
+        guard let size = Int(String(decoding: stored.value, as: UTF8.self)), (1...DiscoveryState.maxSize).contains(size)
+        else {
             throw DiscoveryError.sizeKeyIsBad
         }
-        // As in etcd, the range also has the keys that only start with "members", and a value that names no member is skipped.
+        // As in etcd, the range also has the keys that only start with "members", and a value that names no member is
+        // skipped.
         let registered = try await range(prefix + "/members", end: prefix + "/membert").map {
             DiscoveryState.Registration(
                 id: String(Self.trimmed($0.key).trimmingPrefix(prefix + "/members/")), value: Self.trimmed($0.value),
@@ -66,7 +68,8 @@ actor V3DiscoveryKeys: DiscoveryRegistry {
         return try await call(.range, request).kvs
     }
 
-    private func call<Request, Response>(_ method: RPC<Request, Response>, _ request: Request) async throws -> Response {
+    private func call<Request, Response>(_ method: RPC<Request, Response>, _ request: Request) async throws -> Response
+    {
         do {
             if mustAuthenticate {
                 client = try await client.loggedIn(as: (settings.user, settings.password))
@@ -74,7 +77,9 @@ actor V3DiscoveryKeys: DiscoveryRegistry {
             }
             return try await client.call(method, request)
         } catch let failure as V3CallError {
-            guard failure.description.contains("authentication failed") else { throw DiscoveryOutage(reason: failure.logLine) }
+            guard failure.description.contains("authentication failed") else {
+                throw DiscoveryOutage(reason: failure.logLine)
+            }
             throw DiscoveryError.rejected("\(failure.logLine); check --discovery-user and --discovery-password")
         }
     }

@@ -16,10 +16,11 @@ package struct V3Endpoint: Equatable, Sendable {
     package func explain(_ error: any Error) -> String { "\(text): \(url.explain(error))" }
 }
 
-/// The choice of an endpoint for each call: the one that served the last call, or else the first that sends its HTTP/2 SETTINGS.
+/// The choice of an endpoint for each call: the one that served the last call, or else the first that sends its HTTP/2
+/// SETTINGS.
 ///
-/// An accepted connection proves nothing, because the kernel of a frozen member accepts too. The endpoints are dialed side by side,
-/// each a little later than the one before it, as in Happy Eyeballs (RFC 8305).
+/// An accepted connection proves nothing, because the kernel of a frozen member accepts too. The endpoints are dialed
+/// side by side, each a little later than the one before it, as in Happy Eyeballs (RFC 8305).
 final class EndpointSelector: Sendable {
     private struct State {
         /// In order of preference. Empty only without endpoints.
@@ -32,7 +33,8 @@ final class EndpointSelector: Sendable {
 
     static let retryDelay = Duration.milliseconds(100)
     private static let stagger = Duration.milliseconds(50)
-    /// The head start of the trusted endpoints. Without it, a near member that has no leader would always beat a distant one.
+    /// The head start of the trusted endpoints. Without it, a near member that has no leader would always beat a
+    /// distant one.
     private static let suspectDelay = Duration.seconds(1)
 
     let endpoints: [V3Endpoint]
@@ -52,10 +54,11 @@ final class EndpointSelector: Sendable {
     /// The distinct endpoints, in order of preference.
     var order: [V3Endpoint] { state.withLock { $0.trusted + $0.suspects } }
 
-    /// Returns an endpoint that has an open connection. A sole endpoint is returned without one, since only a client that does not
-    /// wait for SETTINGS gets the status of a member that is out of service.
+    /// Returns an endpoint that has an open connection. A sole endpoint is returned without one, since only a client
+    /// that does not wait for SETTINGS gets the status of a member that is out of service.
     ///
-    /// - Parameter waits: Dials again until the deadline, and reports the failures. Otherwise each endpoint is tried once.
+    /// - Parameter waits: Dials again until the deadline, and reports the failures. Otherwise each endpoint is tried
+    ///   once.
     /// - Throws: `V3CallError` or `CancellationError`.
     func choose(until deadline: ContinuousClock.Instant, waits: Bool) async throws -> V3Endpoint {
         let (order, trustedCount) = state.withLock { ($0.trusted + $0.suspects, $0.trusted.count) }
@@ -70,7 +73,8 @@ final class EndpointSelector: Sendable {
         return chosen
     }
 
-    private func race(_ order: [V3Endpoint], trustedCount: Int, until deadline: ContinuousClock.Instant, waits: Bool) async throws
+    private func race(_ order: [V3Endpoint], trustedCount: Int, until deadline: ContinuousClock.Instant, waits: Bool)
+        async throws
         -> V3Endpoint
     {
         @Sendable func dial(_ index: Int, after delay: Duration) async throws -> (Int, V3CallError?) {
@@ -113,7 +117,8 @@ final class EndpointSelector: Sendable {
     func connect(to endpoint: V3Endpoint, until deadline: ContinuousClock.Instant) async throws -> V3CallError? {
         do {
             let total = min(deadline - .now, settings.dialTimeout + settings.callTimeout)
-            try await grpc.connect(to: endpoint.url, deadlines: HTTPClientDeadlines(connect: settings.dialTimeout, total: total))
+            try await grpc.connect(
+                to: endpoint.url, deadlines: HTTPClientDeadlines(connect: settings.dialTimeout, total: total))
             return nil
         } catch {
             guard let failure = V3CallError(error, at: endpoint) else { throw error }

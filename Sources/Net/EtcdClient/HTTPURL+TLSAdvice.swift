@@ -1,8 +1,8 @@
 import HTTPTransport
 
 extension HTTPURL {
-    /// Describes a failed request to this URL. A TLS port closes a plain text connection without a response, so that case names
-    /// the flags.
+    /// Describes a failed request to this URL. A TLS port closes a plain text connection without a response, so that
+    /// case names the flags.
     package func explain(_ error: any Error) -> String {
         if let failure = error as? V3CallError { return failure.logLine }
         let isUnanswered =

@@ -118,10 +118,13 @@ extension RPC {
     package static var userChangePassword:
         RPC<Etcdserverpb_AuthUserChangePasswordRequest, Etcdserverpb_AuthUserChangePasswordResponse>
     { .init(path: "Auth/UserChangePassword") }
-    package static var userGrantRole: RPC<Etcdserverpb_AuthUserGrantRoleRequest, Etcdserverpb_AuthUserGrantRoleResponse> {
+    package static var userGrantRole: RPC<Etcdserverpb_AuthUserGrantRoleRequest, Etcdserverpb_AuthUserGrantRoleResponse>
+    {
         .init(path: "Auth/UserGrantRole")
     }
-    package static var userRevokeRole: RPC<Etcdserverpb_AuthUserRevokeRoleRequest, Etcdserverpb_AuthUserRevokeRoleResponse> {
+    package static var userRevokeRole:
+        RPC<Etcdserverpb_AuthUserRevokeRoleRequest, Etcdserverpb_AuthUserRevokeRoleResponse>
+    {
         .init(path: "Auth/UserRevokeRole")
     }
 

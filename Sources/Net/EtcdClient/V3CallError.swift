@@ -24,7 +24,8 @@ package enum V3CallError: Error, Equatable, CustomStringConvertible {
         switch error {
         case HTTPClientError.timedOut(.total, _): self = .deadlineExceeded
         case let error as HTTPClientError:
-            self = error.isConnectFailure ? .unreachable(endpoint.url.explain(error)) : .connectionLost(error.description)
+            self =
+                error.isConnectFailure ? .unreachable(endpoint.url.explain(error)) : .connectionLost(error.description)
         case GRPCClient.Failure.status(let code, let message):
             self = .rejected(code: code, message: String(decoding: GoText.percentDecoded(message.utf8), as: UTF8.self))
         case let failure as GRPCClient.Failure:
@@ -44,7 +45,8 @@ package enum V3CallError: Error, Equatable, CustomStringConvertible {
         }
     }
 
-    /// Whether a transient failure certainly came before the request was proposed, so that even a write may be sent again.
+    /// Whether a transient failure certainly came before the request was proposed, so that even a write may be sent
+    /// again.
     var isUnprocessed: Bool {
         switch self {
         case .unreachable, .rejected(_, Self.outOfServiceMessage), .rejected(_, "etcdserver: no leader"): true
@@ -57,11 +59,13 @@ package enum V3CallError: Error, Equatable, CustomStringConvertible {
     /// Whether the request was rejected for its token, so that it may succeed after a new login.
     var isStaleToken: Bool { if case .rejected(_, let message) = self { Self.blamesToken(message) } else { false } }
 
-    /// Whether the message says that the token has expired, is unknown to a restarted member, or precedes a change of the users.
+    /// Whether the message says that the token has expired, is unknown to a restarted member, or precedes a change of
+    /// the users.
     package static func blamesToken(_ message: String) -> Bool {
-        ["invalid auth token", "user name is empty", "revision of auth store is old", "revision in header is old"].contains {
-            message.hasSuffix($0)
-        }
+        ["invalid auth token", "user name is empty", "revision of auth store is old", "revision in header is old"]
+            .contains {
+                message.hasSuffix($0)
+            }
     }
 
     package var description: String {
@@ -78,13 +82,17 @@ package enum V3CallError: Error, Equatable, CustomStringConvertible {
 
     /// The description without the control characters that a server may have sent.
     package var logLine: String {
-        String(String.UnicodeScalarView(description.unicodeScalars.map { $0.properties.generalCategory == .control ? "?" : $0 }))
+        String(
+            String.UnicodeScalarView(
+                description.unicodeScalars.map { $0.properties.generalCategory == .control ? "?" : $0 }))
     }
 
     private static func name(of code: Int) -> String {
         let names = [
-            "OK", "Canceled", "Unknown", "InvalidArgument", "DeadlineExceeded", "NotFound", "AlreadyExists", "PermissionDenied",
-            "ResourceExhausted", "FailedPrecondition", "Aborted", "OutOfRange", "Unimplemented", "Internal", "Unavailable",
+            "OK", "Canceled", "Unknown", "InvalidArgument", "DeadlineExceeded", "NotFound", "AlreadyExists",
+            "PermissionDenied",
+            "ResourceExhausted", "FailedPrecondition", "Aborted", "OutOfRange", "Unimplemented", "Internal",
+            "Unavailable",
             "DataLoss", "Unauthenticated",
         ]
         return names.indices.contains(code) ? names[code] : "Code(\(code))"

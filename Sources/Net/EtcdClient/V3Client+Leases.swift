@@ -11,11 +11,13 @@ extension V3Client {
 
     /// Renews a lease after each third of its TTL. Returns when the server reports that the lease has ended.
     ///
-    /// The TTL counts from the moment at which a request was sent, so the client gives up before the server ends the lease.
+    /// The TTL counts from the moment at which a request was sent, so the client gives up before the server ends the
+    /// lease.
     ///
     /// - Parameters:
     ///   - seconds: The TTL in the response to the grant, or to the last renewal.
-    ///   - sentAt: The time from which that TTL counts. The holder of a lock must give one before that request was sent.
+    ///   - sentAt: The time from which that TTL counts. The holder of a lock must give one before that request was
+    ///     sent.
     /// - Throws: `V3CallError` if no renewal has succeeded within the TTL, so that the lease may have ended.
     package func keepAlive(
         lease: Int64, seconds: Int64, since sentAt: ContinuousClock.Instant,
@@ -35,7 +37,8 @@ extension V3Client {
 
     /// Sends further requests to other members while the first is unanswered, and takes the earliest response.
     ///
-    /// A timeout for each request would not do: a long one loses the lease to a frozen member, and a short one to a slow cluster.
+    /// A timeout for each request would not do: a long one loses the lease to a frozen member, and a short one to a
+    /// slow cluster.
     private func renew(_ lease: Int64, before expiry: ContinuousClock.Instant) async throws -> Renewal {
         let start = ContinuousClock.now
         guard start < expiry else { throw V3CallError.deadlineExceeded }

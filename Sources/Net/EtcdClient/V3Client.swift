@@ -4,7 +4,8 @@ import HTTPTransport
 import SwiftProtobuf
 import Synchronization
 
-/// The client of the v3 API. It chooses a living endpoint, notices a dead connection, and logs in again when its token is rejected.
+/// The client of the v3 API. It chooses a living endpoint, notices a dead connection, and logs in again when its token
+/// is rejected.
 ///
 /// It repeats a write only if that was certainly not applied. See "Our own client" in docs/architecture/api.md.
 ///
@@ -18,7 +19,8 @@ package struct V3Client: Sendable {
         package var callTimeout = Duration.seconds(5)
         package var maxMessageBytes = 4 << 20
         /// Nil for no pings.
-        package var keepAlive: GRPCClient.KeepAlive? = GRPCClient.KeepAlive(interval: .seconds(10), timeout: .seconds(20))
+        package var keepAlive: GRPCClient.KeepAlive? = GRPCClient.KeepAlive(
+            interval: .seconds(10), timeout: .seconds(20))
         /// Whether a call waits out an outage until its timeout. Otherwise it tries each endpoint once.
         package var waitsForCluster = true
         /// Sent with every call.
@@ -163,7 +165,8 @@ package struct V3Client: Sendable {
         let deadline = ContinuousClock.now + (timeout ?? callTimeout)
         var hasBegun = false
         try await attempt(method, until: deadline, mayRepeat: { !hasBegun }) { endpoint, token in
-            try await send(method, requests, to: endpoint, token: token, timeout: timeout.map { _ in deadline - .now }) { bytes in
+            try await send(method, requests, to: endpoint, token: token, timeout: timeout.map { _ in deadline - .now })
+            { bytes in
                 if !hasBegun { selector.noteResponse(from: endpoint) }
                 hasBegun = true
                 return try await consume(bytes)
@@ -195,13 +198,16 @@ package struct V3Client: Sendable {
                     logins += 1
                     continue
                 }
-                guard failure.isTransient, failure != .deadlineExceeded, method.isIdempotent || failure.isUnprocessed else {
+                guard failure.isTransient, failure != .deadlineExceeded, method.isIdempotent || failure.isUnprocessed
+                else {
                     throw failure
                 }
                 failures += 1
                 let hasTriedAll = failures >= endpoints.count
                 // Waiting does not make a learner a voter.
-                if hasTriedAll, !settings.waitsForCluster || failure.isFromLearner && endpoints.count == 1 { throw failure }
+                if hasTriedAll, !settings.waitsForCluster || failure.isFromLearner && endpoints.count == 1 {
+                    throw failure
+                }
                 selector.report(failure, at: endpoint)
                 guard .now + EndpointSelector.retryDelay < deadline else { throw V3CallError.deadlineExceeded }
                 if hasTriedAll { try await Task.sleep(for: EndpointSelector.retryDelay) }
@@ -210,18 +216,23 @@ package struct V3Client: Sendable {
     }
 
     private func send<Request, Response>(
-        _ method: RPC<Request, Response>, _ requests: [Request], to endpoint: V3Endpoint, token: String?, timeout: Duration?,
+        _ method: RPC<Request, Response>, _ requests: [Request], to endpoint: V3Endpoint, token: String?,
+        timeout: Duration?,
         _ consume: ([UInt8]) async throws -> Bool
     ) async throws {
         var metadata = settings.metadata
         if let token { metadata.append("token", token) }
-        // A member that is cut off from the others then rejects the call at once, instead of holding it until the deadline.
-        if method.isWatch || endpoints.count > 1 && requests.contains(where: method.needsLeader), metadata["hasleader"] == nil {
+        // A member that is cut off from the others then rejects the call at once, instead of holding it until the
+        // deadline.
+        if method.isWatch || endpoints.count > 1 && requests.contains(where: method.needsLeader),
+            metadata["hasleader"] == nil
+        {
             metadata.append("hasleader", "true")
         }
         try await grpc.call(
             endpoint.url.with(target: "/etcdserverpb." + method.path), metadata: metadata,
-            messages: requests.map { try $0.serializedBytes() }, halfCloses: !method.isWatch, isIdempotent: method.isIdempotent,
+            messages: requests.map { try $0.serializedBytes() }, halfCloses: !method.isWatch,
+            isIdempotent: method.isIdempotent,
             deadlines: HTTPClientDeadlines(connect: dialTimeout, total: timeout), consume)
     }
 }

@@ -17,11 +17,14 @@ package struct BrowserPolicy {
     /// The CORS header fields for this request; empty if its origin is not allowed.
     package func fields(for request: HTTPRequest) -> HTTPFieldList {
         guard let origins else { return anyOriginFields }
-        guard let origin = request.bytes(of: .origin), origins.contains(Self.withoutDefaultPort(origin)) else { return [] }
+        guard let origin = request.bytes(of: .origin), origins.contains(Self.withoutDefaultPort(origin)) else {
+            return []
+        }
         return Self.corsFields(origin: String(decoding: origin, as: UTF8.self))
     }
 
-    /// Whether the request has no origin, a listed one, or that of the server itself, which WebSocket libraries send by default.
+    /// Whether the request has no origin, a listed one, or that of the server itself, which WebSocket libraries send by
+    /// default.
     package func allowsOrigin(of request: HTTPRequest) -> Bool {
         guard let origins, let origin = request.bytes(of: .origin) else { return true }
         let own = Array((request.isEncrypted ? "https://" : "http://").utf8) + (request.bytes(of: .host) ?? [])
@@ -38,7 +41,8 @@ package struct BrowserPolicy {
     private static func corsFields(origin: String) -> HTTPFieldList {
         [
             ("Access-Control-Allow-Headers", "accept, content-type, authorization"),
-            ("Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE"), ("Access-Control-Allow-Origin", origin),
+            ("Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE"),
+            ("Access-Control-Allow-Origin", origin),
         ]
     }
 

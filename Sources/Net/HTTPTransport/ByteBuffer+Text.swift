@@ -1,15 +1,17 @@
 import NIOCore
 
-// Short strings are written in batches with `writeWithOutputRawSpan`, because reserving capacity and checking that the buffer is
-// uniquely referenced cost more than copying the string.
+// Short strings are written in batches with `writeWithOutputRawSpan`, because reserving capacity and checking that the
+// buffer is uniquely referenced cost more than copying the string.
 //
-// The reserved capacity is a constant or the measured size of the same bytes, so a client cannot cause an overflow. If the
-// capacity is too small anyway, the process traps instead of corrupting memory.
+// The reserved capacity is a constant or the measured size of the same bytes, so a client cannot cause an overflow. If
+// the capacity is too small anyway, the process traps instead of corrupting memory.
 
 extension OutputRawSpan {
     /// - Precondition: The span has enough free capacity.
     @inlinable
-    package mutating func append(_ text: StaticString) { text.withUTF8Buffer { append(copying: UnsafeRawBufferPointer($0)) } }
+    package mutating func append(_ text: StaticString) {
+        text.withUTF8Buffer { append(copying: UnsafeRawBufferPointer($0)) }
+    }
 
     /// - Precondition: The span has enough free capacity.
     @inlinable

@@ -14,7 +14,9 @@ extension ByteBuffer {
         writeString("# HELP \(name) \(help)\n# TYPE \(name) \(kind.rawValue)\n")
     }
 
-    package mutating func writeMetric(_ name: String, _ kind: MetricKind, _ value: some LosslessStringConvertible, help: String) {
+    package mutating func writeMetric(
+        _ name: String, _ kind: MetricKind, _ value: some LosslessStringConvertible, help: String
+    ) {
         writeMetricHeader(name, kind, help: help)
         writeString("\(name) \(value)\n")
     }
@@ -32,7 +34,9 @@ extension ByteBuffer {
         let comma = labels.isEmpty ? "" : ","
         let braces = labels.isEmpty ? "" : "{\(labels)}"
         var total: UInt64 = 0
-        for (bound, count) in zip(durations.bounds.map { Self.label(ofBound: Double($0) / 1e9) } + ["+Inf"], durations.counts) {
+        for (bound, count) in zip(
+            durations.bounds.map { Self.label(ofBound: Double($0) / 1e9) } + ["+Inf"], durations.counts)
+        {
             total &+= count
             writeString("\(name)_bucket{\(labels)\(comma)le=\"\(bound)\"} \(total)\n")
         }

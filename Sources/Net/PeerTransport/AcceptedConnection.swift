@@ -2,9 +2,9 @@ import Codec
 import NIOCore
 import Raft
 
-/// An inbound connection: one on the peer port, or a reverse connection that this member has offered. It validates the handshake, then
-/// receives messages or a snapshot. The input is untrusted, and any protocol violation closes the connection. Confined to the event
-/// loop.
+/// An inbound connection: one on the peer port, or a reverse connection that this member has offered. It validates the
+/// handshake, then receives messages or a snapshot. The input is untrusted, and any protocol violation closes the
+/// connection. Confined to the event loop.
 final class AcceptedConnection: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
@@ -29,13 +29,14 @@ final class AcceptedConnection: ChannelDuplexHandler, RemovableChannelHandler {
     private var parts = PartAssembler()
     private var context: ChannelHandlerContext?
     private var isReadDeferred = false
-    /// Whole seconds since the last received byte. Bytes of the handshake do not reset it, because its timeout is a total.
+    /// Whole seconds since the last received byte. Bytes of the handshake do not reset it, because its timeout is a
+    /// total.
     private(set) var silentSeconds = 0
 
     init(links: PeerLinks, expecting member: MemberID? = nil) {
         self.links = links
         expected = member
-     }
+    }
 
     var isForMessages: Bool {
         if case .messages = phase { true } else { false }
@@ -75,8 +76,8 @@ final class AcceptedConnection: ChannelDuplexHandler, RemovableChannelHandler {
             case .incomplete: return
             case .invalid(let reason): return failConnection(reason)
             case .unknown(let kind):
-                // A newer version may send frame kinds that this one does not know. Both run together during a rolling upgrade,
-                // so such a frame must not close a message stream.
+                // A newer version may send frame kinds that this one does not know. Both run together during a rolling
+                // upgrade, so such a frame must not close a message stream.
                 guard isForMessages else { return failConnection("frame of unknown kind \(kind)") }
             case .frame(let kind, let body): handleFrame(kind, body)
             }
@@ -156,7 +157,9 @@ final class AcceptedConnection: ChannelDuplexHandler, RemovableChannelHandler {
         case .ping: answerPing(body)
         case .time:
             var reader = ByteReader(body, from: 1)
-            guard let time = ClockReading(from: &reader), reader.isAtEnd else { return failConnection("malformed time frame") }
+            guard let time = ClockReading(from: &reader), reader.isAtEnd else {
+                return failConnection("malformed time frame")
+            }
             links.handlers.clockReceived(time, member)
         case .diskSpaceAvailable: links.handlers.event(.diskSpaceAvailable(member))
         case .snapshotWaiting: links.peers[member]?.offer(.reverseSnapshot)
@@ -165,7 +168,8 @@ final class AcceptedConnection: ChannelDuplexHandler, RemovableChannelHandler {
                 return failConnection("malformed addresses frame")
             }
             links.handleAddresses(addresses, on: self)
-        case .handshake, .handshakeReply, .pong, .snapshotHeader, .snapshotReply, .snapshotChunk, .snapshotEnd, .snapshotResume:
+        case .handshake, .handshakeReply, .pong, .snapshotHeader, .snapshotReply, .snapshotChunk, .snapshotEnd,
+            .snapshotResume:
             failConnection("unexpected frame of kind \(kind.rawValue) on a message stream")
         }
     }
@@ -190,8 +194,8 @@ final class AcceptedConnection: ChannelDuplexHandler, RemovableChannelHandler {
 
     func send(_ frame: ByteBuffer) { context?.writeAndFlush(wrapOutboundOut(frame), promise: nil) }
 
-    /// Half-closes after pending output is sent. The peer has a few seconds to read it and close; closing with unread input would
-    /// reset the connection and destroy the last frame.
+    /// Half-closes after pending output is sent. The peer has a few seconds to read it and close; closing with unread
+    /// input would reset the connection and destroy the last frame.
     func closeAfterSending() {
         guard let context else { return }
         if case .ended = phase { return }

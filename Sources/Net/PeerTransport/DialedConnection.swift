@@ -38,8 +38,8 @@ protocol DialedConnectionOwner: AnyObject {
     func connectionEnded(_ connection: DialedConnection, _ end: ConnectionEnd)
 }
 
-/// An outbound peer connection: connects or adopts a reverse connection, exchanges handshakes, then carries frames. Confined to the
-/// event loop.
+/// An outbound peer connection: connects or adopts a reverse connection, exchanges handshakes, then carries frames.
+/// Confined to the event loop.
 final class DialedConnection: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -52,7 +52,8 @@ final class DialedConnection: ChannelInboundHandler {
     }
 
     /// The response of Go's HTTP server to the preface.
-    private static let etcdResponse = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close"
+    private static let etcdResponse =
+        "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close"
 
     /// Nil for a reverse connection.
     let url: HTTPURL?
@@ -67,8 +68,10 @@ final class DialedConnection: ChannelInboundHandler {
     /// Bytes passed to `write` so far.
     private(set) var writtenBytes = 0
 
-    init(_ purpose: Handshake.Purpose, to member: MemberID, at url: HTTPURL?, links: PeerLinks, owner: any DialedConnectionOwner)
-    {
+    init(
+        _ purpose: Handshake.Purpose, to member: MemberID, at url: HTTPURL?, links: PeerLinks,
+        owner: any DialedConnectionOwner
+    ) {
         self.url = url
         self.links = links
         self.owner = owner
@@ -102,7 +105,8 @@ final class DialedConnection: ChannelInboundHandler {
 
     private func setOptions(of channel: any Channel) throws {
         guard handshake.purpose == .messages else { return }
-        // Bytes in the channel's and the kernel's buffers cannot be overtaken by a heartbeat, so keep the unsent part small.
+        // Bytes in the channel's and the kernel's buffers cannot be overtaken by a heartbeat, so keep the unsent part
+        // small.
         let options = channel.syncOptions
         let high = PeerLimits.maxUnsentBytes
         try options?.setOption(.writeBufferWaterMark, value: .init(low: high / 2, high: high))
@@ -162,7 +166,9 @@ final class DialedConnection: ChannelInboundHandler {
             owner?.handleFrame(kind, body, on: self)
             return
         }
-        guard kind == .handshakeReply, let reply = HandshakeReply(body) else { return end(.broken("expected a handshake reply")) }
+        guard kind == .handshakeReply, let reply = HandshakeReply(body) else {
+            return end(.broken("expected a handshake reply"))
+        }
         let cluster = reply.handshake.cluster
         if let rejection = reply.rejection { return end(.rejected(rejection, peerCluster: cluster, isLocal: false)) }
         if let rejection = links.rejection(of: reply.handshake, expected: handshake.to) {

@@ -1,7 +1,8 @@
 /// Detects from a peer's connections that its process has died.
 ///
-/// A dead process closes its connections, and new ones then get ECONNREFUSED. A broken connection alone proves nothing, and
-/// neither does a refused connection, because the peer may never have started. Detection therefore requires this sequence:
+/// A dead process closes its connections, and new ones then get ECONNREFUSED. A broken connection alone proves nothing,
+/// and neither does a refused connection, because the peer may never have started. Detection therefore requires this
+/// sequence:
 ///
 /// ```
 ///   up:    a connection exists, in either direction

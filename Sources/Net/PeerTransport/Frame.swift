@@ -1,7 +1,8 @@
 import Codec
 import NIOCore
 
-/// The type of a frame, stored in the first byte of its body. The raw values are part of the wire format; never renumber them.
+/// The type of a frame, stored in the first byte of its body. The raw values are part of the wire format; never
+/// renumber them.
 enum FrameKind: UInt8, Sendable {
     case handshake = 1
     case handshakeReply = 2
@@ -18,8 +19,8 @@ enum FrameKind: UInt8, Sendable {
     case time = 10
     /// The sender's peer URLs: a count byte followed by the URLs.
     case addresses = 11
-    /// A fragment of a `messages` body without its kind: a byte that is 1 for the last fragment and otherwise 0, then the data.
-    /// Fragments are sent in order, and never interleaved with those of another body.
+    /// A fragment of a `messages` body without its kind: a byte that is 1 for the last fragment and otherwise 0, then
+    /// the data. Fragments are sent in order, and never interleaved with those of another body.
     case part = 12
     /// The sender's disk was full and has free space again. No payload.
     case diskSpaceAvailable = 13
@@ -89,7 +90,9 @@ struct PeerFrameDecoder {
             let checksum = input.getInteger(at: input.readerIndex + 4, endianness: .little, as: UInt32.self)
         else { return .incomplete }
         input.moveReaderIndex(forwardBy: Frame.headerBytes)
-        guard let body = input.readBytes(length: Int(length)), let first = body.first else { return .invalid("empty frame") }
+        guard let body = input.readBytes(length: Int(length)), let first = body.first else {
+            return .invalid("empty frame")
+        }
         var actual = CRC32C()
         actual.update(body)
         guard actual.value == checksum else { return .invalid("frame checksum mismatch") }

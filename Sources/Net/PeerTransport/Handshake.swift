@@ -7,7 +7,8 @@ package struct PeerIdentity: Equatable, Sendable {
     package var cluster: ClusterID
     package var member: MemberID
     package var program: MemberProgram
-    /// Tells repeated imports of one etcd cluster apart, which have the same IDs. It is 0 for a member that was not imported.
+    /// Tells repeated imports of one etcd cluster apart, which have the same IDs. It is 0 for a member that was not
+    /// imported.
     package var importID: UInt64
 
     package init(cluster: ClusterID, member: MemberID, program: MemberProgram, importID: UInt64 = 0) {
@@ -24,8 +25,9 @@ package struct Handshake: Equatable, Sendable {
     package enum Purpose: UInt8, Sendable {
         case messages = 1
         case snapshot = 2
-        /// The dialing member offers the connection to a peer that may be unable to dial it. The peer does not reply. It closes the
-        /// connection, or sends a handshake for `messages` or `snapshot` as if it had dialed, without the preface.
+        /// The dialing member offers the connection to a peer that may be unable to dial it. The peer does not reply.
+        /// It closes the connection, or sends a handshake for `messages` or `snapshot` as if it had dialed, without the
+        /// preface.
         case reverseMessages = 3
         case reverseSnapshot = 4
 
@@ -102,7 +104,8 @@ extension HandshakeReply {
     /// - Parameter bytes: The frame body, including the kind.
     init?(_ bytes: [UInt8]) {
         var reader = ByteReader(bytes, from: 1)
-        guard let status = reader.readByte(), let text = PeerText.read(from: &reader), let handshake = Handshake(from: &reader)
+        guard let status = reader.readByte(), let text = PeerText.read(from: &reader),
+            let handshake = Handshake(from: &reader)
         else { return nil }
         self.handshake = handshake
         rejection = status == 0 ? nil : HandshakeRejection(HandshakeRejection.Reason(rawValue: status) ?? .other, text)

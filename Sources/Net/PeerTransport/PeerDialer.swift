@@ -32,7 +32,8 @@ struct DialError: Equatable, Sendable {
 
 /// Opens this member's outbound peer connections.
 enum PeerDialer {
-    /// Returns a channel that is ready for the peer handshake. With TLS, the server's certificate has been verified and admitted.
+    /// Returns a channel that is ready for the peer handshake. With TLS, the server's certificate has been verified and
+    /// admitted.
     static func connect(
         to url: HTTPURL, on loop: any EventLoop, _ limits: PeerLimits, _ tls: TLSPolicy
     ) -> EventLoopFuture<any Channel> {
@@ -71,11 +72,14 @@ enum PeerDialer {
             var bootstrap = bootstrap.channelOption(.tcpOption(.tcp_nodelay), value: 1)
                 .channelOption(.socketOption(.so_keepalive), value: 1)
             if let address = limits.localAddress { bootstrap = bootstrap.bind(to: address) }
-            // A peer that listens on "localhost" uses its IPv4 address, as in etcd. This also keeps the resolver out of a
-            // failover.
+            // A peer that listens on "localhost" uses its IPv4 address, as in etcd. This also keeps the resolver out of
+            // a failover.
             let literal = host == "localhost" ? "127.0.0.1" : host
-            if let address = try? SocketAddress(ipAddress: literal, port: port) { return bootstrap.connect(to: address) }
-            // The connect timeout starts after the lookup, which takes longer than that if the first name server is down.
+            if let address = try? SocketAddress(ipAddress: literal, port: port) {
+                return bootstrap.connect(to: address)
+            }
+            // The connect timeout starts after the lookup, which takes longer than that if the first name server is
+            // down.
             let addresses = HostAddresses(host, from: .peers, on: loop)
             let resolved = NIOLoopBound(bootstrap.resolver(addresses), eventLoop: loop)
             return addresses.all.flatMap { _ in resolved.value.connect(host: host, port: port) }
@@ -108,7 +112,9 @@ private final class TLSHandshakeGate: ChannelInboundHandler, RemovableChannelHan
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        guard case .handshakeCompleted = event as? TLSUserEvent else { return context.fireUserInboundEventTriggered(event) }
+        guard case .handshakeCompleted = event as? TLSUserEvent else {
+            return context.fireUserInboundEventTriggered(event)
+        }
         if case .rejected(let reason) = policy.checkAdmission(handler.peerCertificate, from: nil, isOutbound: true) {
             return fail(TLSError(reason), context)
         }

@@ -3,8 +3,8 @@ import NIOCore
 
 /// Limits on the memory and time that peers can make each other spend.
 package struct PeerLimits: Sendable {
-    /// Size limit of a frame; a larger one closes its connection. It does not depend on `--max-request-bytes`, because a member
-    /// must accept what the others have admitted.
+    /// Size limit of a frame; a larger one closes its connection. It does not depend on `--max-request-bytes`, because
+    /// a member must accept what the others have admitted.
     package var maxFrameBytes = 256 << 20
     /// Limit on the bytes queued for one peer, in the send queue and the channel. Further messages are dropped. One
     /// message above `hugeMessageBytes` does not count.
@@ -15,13 +15,14 @@ package struct PeerLimits: Sendable {
     package var handshakeTimeoutSeconds = 5
     /// Time without progress, despite pings, after which a connection is closed.
     package var idleTimeoutSeconds = 15
-    /// `TCP_USER_TIMEOUT`: the network is considered down when data stays unacknowledged this long. The kernel would otherwise
-    /// retransmit at ever longer intervals and notice a recovery late. A slow or stopped member is not affected, because its
-    /// kernel still acknowledges.
+    /// `TCP_USER_TIMEOUT`: the network is considered down when data stays unacknowledged this long. The kernel would
+    /// otherwise retransmit at ever longer intervals and notice a recovery late. A slow or stopped member is not
+    /// affected, because its kernel still acknowledges.
     package var tcpUserTimeoutMilliseconds = 3000
     /// The IP address from which this member connects; nil leaves the choice to the system.
     package var localAddress: SocketAddress?
-    /// Reconnect backoff: the first retry is immediate, then the delay doubles from the minimum to the maximum, with 25 % jitter.
+    /// Reconnect backoff: the first retry is immediate, then the delay doubles from the minimum to the maximum, with 25
+    /// % jitter.
     package var minReconnectMilliseconds = 10
     package var maxReconnectMilliseconds = 500
     /// The time that a connected peer has to dial this member, before it is offered a reverse connection.
@@ -32,7 +33,8 @@ package struct PeerLimits: Sendable {
     package var transferIdleTimeoutSeconds = 60
     /// Time for which both sides keep a snapshot transfer whose connection has broken.
     package var transferResumeSeconds = 30
-    /// False if no peer URL on which this member listens uses TLS. It then checks no peer's certificate, even if it has a CA.
+    /// False if no peer URL on which this member listens uses TLS. It then checks no peer's certificate, even if it has
+    /// a CA.
     package var isPortEncrypted = true
     /// Minimum interval between identical log events about one peer.
     package var logIntervalSeconds = 60
@@ -48,8 +50,9 @@ package struct PeerLimits: Sendable {
         transferResumeSeconds = max(transferResumeSeconds, twoElections)
     }
 
-    /// The largest `EntryPayload.size` that can be sent to a member, in a frame of its own. The storage limit is higher: a log
-    /// row holds one entry and an event the values of two, while SQLite allows 1,000,000,000 bytes per row.
+    /// The largest `EntryPayload.size` that can be sent to a member, in a frame of its own. The storage limit is
+    /// higher: a log row holds one entry and an event the values of two, while SQLite allows 1,000,000,000 bytes per
+    /// row.
     package var maxEntryBytes: Int {
         maxFrameBytes - Frame.headerBytes - PeerMessageCodec.maxMessageOverhead - PeerMessageCodec.maxEntryOverhead
     }
@@ -73,10 +76,12 @@ package struct PeerLimits: Sendable {
     static let maxUnwrittenBytes = 512 << 10
     /// A received snapshot is synced after this many bytes, because one large sync would delay all commits on its disk.
     static let maxUnsyncedBytes = 4 << 20
-    /// Larger messages are split into parts of this size, between which other frames fit. The kernel's and the channel's buffers
-    /// hold little more, so this size, not that of the message, bounds the delay of a heartbeat on a slow link.
+    /// Larger messages are split into parts of this size, between which other frames fit. The kernel's and the
+    /// channel's buffers hold little more, so this size, not that of the message, bounds the delay of a heartbeat on a
+    /// slow link.
     static let partBytes = 32 << 10
-    /// The unsent bytes of a message stream, in the channel and in the kernel, from which on each takes no further part.
+    /// The unsent bytes of a message stream, in the channel and in the kernel, from which on each takes no further
+    /// part.
     static let maxUnsentBytes = 16 << 10
     /// Limit on the bytes sent to one peer per event-loop tick.
     static let maxBytesPerTick = 1 << 20

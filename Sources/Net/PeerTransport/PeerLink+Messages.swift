@@ -46,7 +46,8 @@ extension PeerLink {
         while let open {
             sendBatch(on: open)
             let before = bytes
-            // Flush after each part: the TLS handler holds writes until then, and the channel would stay writable for any amount.
+            // Flush after each part: the TLS handler holds writes until then, and the channel would stay writable for
+            // any amount.
             while open.isWritable, bytes - before < PeerLimits.partBytes, let frame = sendQueue.takeBulk() {
                 bytes += frame.readableBytes
                 write(frame, on: open)
@@ -116,15 +117,17 @@ extension PeerLink {
     func handleFrame(_ kind: FrameKind, _ body: [UInt8], on connection: DialedConnection) {
         guard open === connection else { return }
         var reader = ByteReader(body, from: 1)
-        guard kind == .pong, let sent = reader.readWord() else { return connection.end(.broken("expected a pong frame")) }
+        guard kind == .pong, let sent = reader.readWord() else {
+            return connection.end(.broken("expected a pong frame"))
+        }
         silentSeconds = 0
         let now = NIODeadline.now().uptimeNanoseconds
         // The echoed value is untrusted.
         if sent <= now { statistics.roundTrips.record(Double(now - sent) / 1e9) }
     }
 
-    /// Called once a second. The peer counts as alive if it answers a ping or the socket drains an existing backlog. Queuing more
-    /// bytes is not progress.
+    /// Called once a second. The peer counts as alive if it answers a ping or the socket drains an existing backlog.
+    /// Queuing more bytes is not progress.
     func checkAndPing() {
         guard let open else { return }
         let unsent = open.unsentBytes

@@ -16,7 +16,9 @@ extension PeerLink {
     /// Gives the peer time to dial, and then offers it a connection.
     func scheduleOffer() {
         offerDelay?.cancel()
-        offerDelay = links.loop.assumeIsolated().scheduleTask(in: .milliseconds(Int64(links.limits.reverseDelayMilliseconds))) {
+        offerDelay = links.loop.assumeIsolated().scheduleTask(
+            in: .milliseconds(Int64(links.limits.reverseDelayMilliseconds))
+        ) {
             self.offerDelay = nil
             self.offerIfUnheard()
         }
@@ -24,12 +26,14 @@ extension PeerLink {
 
     /// Also called once a second.
     func offerIfUnheard() {
-        guard isOpen, offerDelay == nil, incoming?.silentSeconds ?? .max >= links.limits.stalledStreamSeconds else { return }
+        guard isOpen, offerDelay == nil, incoming?.silentSeconds ?? .max >= links.limits.stalledStreamSeconds else {
+            return
+        }
         offer(.reverseMessages)
     }
 
-    /// Dials a reverse connection, unless one for this purpose is under way. A failure is left to the next offer, or to the timeout
-    /// of the peer's snapshot.
+    /// Dials a reverse connection, unless one for this purpose is under way. A failure is left to the next offer, or to
+    /// the timeout of the peer's snapshot.
     func offer(_ purpose: Handshake.Purpose) {
         guard offers[purpose]?.isHandshaking != true, let url = open?.url ?? urls.randomElement() else { return }
         // The other end will be trusted as if it had passed the checks of the peer port.
@@ -39,7 +43,8 @@ extension PeerLink {
         let connection = AcceptedConnection(links: links, expecting: member)
         offers[purpose] = connection
         let handshake = Handshake(purpose, from: links.identity, to: member)
-        PeerDialer.connect(to: url, on: links.loop, links.limits, links.tls).assumeIsolated().whenComplete { [links] result in
+        PeerDialer.connect(to: url, on: links.loop, links.limits, links.tls).assumeIsolated().whenComplete {
+            [links] result in
             guard case .success(let channel) = result else { return connection.close() }
             do {
                 try links.add(connection, to: channel)
@@ -53,8 +58,8 @@ extension PeerLink {
         }
     }
 
-    /// The URLs to try for a snapshot, where nil stands for a reverse connection. That also follows a dialed stream, which can
-    /// outlast the closing of a firewall.
+    /// The URLs to try for a snapshot, where nil stands for a reverse connection. That also follows a dialed stream,
+    /// which can outlast the closing of a firewall.
     var snapshotRoutes: [HTTPURL?] {
         var routes: [HTTPURL?] = urls
         if let open, incoming != nil { routes.insert(nil, at: open.isReverse ? 0 : routes.count) }

@@ -4,8 +4,8 @@ import NIOCore
 import Primitives
 import Raft
 
-/// The connection state for one peer: the outbound stream, the inbound stream and reconnection. Messages are dropped, not queued,
-/// while there is no connection. Confined to the event loop.
+/// The connection state for one peer: the outbound stream, the inbound stream and reconnection. Messages are dropped,
+/// not queued, while there is no connection. Confined to the event loop.
 ///
 /// This file handles connecting and disconnecting; `PeerLink+Messages.swift` handles sending.
 final class PeerLink: DialedConnectionOwner {
@@ -25,8 +25,8 @@ final class PeerLink: DialedConnectionOwner {
     private(set) var urls: [HTTPURL] = []
     /// The URLs from the cluster membership.
     var memberURLs: [HTTPURL] = [] { didSet { updateURLs() } }
-    /// The URLs that the peer has announced. They may be newer than the local membership, and if the peer is the leader, it
-    /// cannot replicate its move to this member unless this member can respond.
+    /// The URLs that the peer has announced. They may be newer than the local membership, and if the peer is the
+    /// leader, it cannot replicate its move to this member unless this member can respond.
     var announcedURLs: [HTTPURL] = [] { didSet { updateURLs() } }
     let links: PeerLinks
     private var phase = Phase.idle
@@ -138,7 +138,8 @@ final class PeerLink: DialedConnectionOwner {
 
     /// Schedules a new pass over the URLs, or the next URL of this pass.
     private func dial(in wait: TimeAmount, newRound: Bool) {
-        phase = .waiting(links.loop.assumeIsolated().scheduleTask(in: wait) { newRound ? self.dialFirst() : self.dial() })
+        phase = .waiting(
+            links.loop.assumeIsolated().scheduleTask(in: wait) { newRound ? self.dialFirst() : self.dial() })
     }
 
     func connectionOpened(_ connection: DialedConnection) {

@@ -4,11 +4,12 @@ import NIOCore
 import Raft
 import TLS
 
-/// The transport between this member and all its peers. It may lose, duplicate and reorder messages, never blocks, and makes no
-/// protocol decisions.
+/// The transport between this member and all its peers. It may lose, duplicate and reorder messages, never blocks, and
+/// makes no protocol decisions.
 ///
-/// Each member dials every other one for its outbound messages; snapshots use separate connections. A member that cannot be dialed
-/// opens these connections for its peers (`PeerLink+Reverse.swift`). Confined to `loop`. The owner must call `close()`.
+/// Each member dials every other one for its outbound messages; snapshots use separate connections. A member that
+/// cannot be dialed opens these connections for its peers (`PeerLink+Reverse.swift`). Confined to `loop`. The owner
+/// must call `close()`.
 package final class PeerLinks {
     package let loop: any EventLoop
     package let identity: PeerIdentity
@@ -23,8 +24,8 @@ package final class PeerLinks {
     var receiver: SnapshotReceiver?
 
     private(set) var peers: [MemberID: PeerLink] = [:]
-    /// The entries of `peers` that are not in the local membership, such as members added while this one was down. They get
-    /// responses while they stay connected, because one may be the leader, the only source of the new membership.
+    /// The entries of `peers` that are not in the local membership, such as members added while this one was down. They
+    /// get responses while they stay connected, because one may be the leader, the only source of the new membership.
     private var unknownPeers: Set<MemberID> = []
     private var accepted: [ObjectIdentifier: AcceptedConnection] = [:]
     private var senders: [ObjectIdentifier: SnapshotSender] = [:]
@@ -74,16 +75,17 @@ package final class PeerLinks {
         return accepted.count < PeerLimits.maxAcceptedConnections
     }
 
-    /// A placeholder for the listener until the links exist. It closes peer connections at once, so that the peer retries.
+    /// A placeholder for the listener until the links exist. It closes peer connections at once, so that the peer
+    /// retries.
     package static var unavailable: SecondaryProtocol {
         SecondaryProtocol(preface: Handshake.preface) { _, _ in throw ChannelError.operationUnsupported }
     }
 
     // MARK: Membership
 
-    /// Dials new peers, closes both directions for peers that are no longer listed, and updates the URLs for future connections.
-    /// A peer's URLs are tried in turn. If the list includes this member, its URLs are announced to all peers, because one that
-    /// was down when this member moved could not respond otherwise.
+    /// Dials new peers, closes both directions for peers that are no longer listed, and updates the URLs for future
+    /// connections. A peer's URLs are tried in turn. If the list includes this member, its URLs are announced to all
+    /// peers, because one that was down when this member moved could not respond otherwise.
     ///
     /// - Parameter removed: Former and outdated members, whose incoming connections are closed.
     package func setPeers(_ list: [(MemberID, urls: [String])], removed: Set<MemberID> = []) {
@@ -138,14 +140,15 @@ package final class PeerLinks {
 
     // MARK: Messages
 
-    /// Queues a message until the end of the event-loop tick. It is dropped if there is no connection or the queue is full.
+    /// Queues a message until the end of the event-loop tick. It is dropped if there is no connection or the queue is
+    /// full.
     package func send(_ message: PeerMessage) {
         loop.assertInEventLoop()
         peers[message.to]?.send(message)
     }
 
-    /// Sends queued messages now. This is optional, and spares a caller that has finished sending the wait for the scheduled
-    /// flush.
+    /// Sends queued messages now. This is optional, and spares a caller that has finished sending the wait for the
+    /// scheduled flush.
     package func flush() {
         guard !unflushed.isEmpty else { return }
         var links = exchange(&unflushed, with: [])
@@ -154,8 +157,8 @@ package final class PeerLinks {
         if unflushed.isEmpty { swap(&links, &unflushed) }
     }
 
-    /// Sends the cluster time to all peers, if this member is its source. It is also sent on each new connection and once a
-    /// second.
+    /// Sends the cluster time to all peers, if this member is its source. It is also sent on each new connection and
+    /// once a second.
     package func broadcastTime() { for link in peers.values { link.sendTime() } }
 
     /// Notifies connected peers that this member can write again (`PeerEvent.diskSpaceAvailable`).
@@ -174,9 +177,11 @@ package final class PeerLinks {
 
     // MARK: Snapshots
 
-    /// Sends a snapshot on a separate connection. `source` must stay open until `completion` is called, once, on the event loop.
+    /// Sends a snapshot on a separate connection. `source` must stay open until `completion` is called, once, on the
+    /// event loop.
     package func sendSnapshot(
-        to member: MemberID, _ header: SnapshotHeader, source: CopySource, completion: @escaping (SnapshotOutcome) -> Void
+        to member: MemberID, _ header: SnapshotHeader, source: CopySource,
+        completion: @escaping (SnapshotOutcome) -> Void
     ) {
         guard !isClosed else { return completion(.failed("stopped")) }
         let sender = SnapshotSender(links: self, to: member, header, source: source, completion)
@@ -205,7 +210,9 @@ package final class PeerLinks {
         // Their logs can have different entries with the same index and term, which Raft cannot detect.
         if handshake.importID != identity.importID, handshake.importID != 0, identity.importID != 0 {
             return HandshakeRejection(
-                .other, "the two members are from different imports of etcd; replace the one on which the import was not undone")
+                .other,
+                "the two members are from different imports of etcd; replace the one on which the import was not undone"
+            )
         }
         if handshake.to != identity.member || handshake.from != expected || handshake.from == identity.member
             || handshake.from == .none
@@ -218,7 +225,8 @@ package final class PeerLinks {
     /// The outbound connection that is to adopt the reverse connection of a validated peer; nil declines it.
     func connection(accepting offer: Handshake) -> DialedConnection? {
         if offer.purpose == .reverseMessages { return peers[offer.from]?.acceptReverseConnection() }
-        return senders.values.filter { $0.member == offer.from }.compactMap(\.connection).first(where: \.awaitsReverseConnection)
+        return senders.values.filter { $0.member == offer.from }.compactMap(\.connection).first(
+            where: \.awaitsReverseConnection)
     }
 
     func inboundConnectionEnded(_ connection: AcceptedConnection) {

@@ -37,7 +37,8 @@ package enum PeerLogEvent: Equatable, Sendable {
 
     package var severity: Logger.Level {
         switch self {
-        case .active, .snapshotSending, .snapshotSent(_, _, .delivered), .snapshotReceiving, .snapshotReceived, .snapshotProgress,
+        case .active, .snapshotSending, .snapshotSent(_, _, .delivered), .snapshotReceiving, .snapshotReceived,
+            .snapshotProgress,
             .snapshotResumed:
             .info
         case .inactive, .unreachable, .protocolViolation, .queueFull, .snapshotSent, .snapshotReceiveFailed: .warning
@@ -49,13 +50,16 @@ package enum PeerLogEvent: Equatable, Sendable {
 
     package var member: MemberID {
         switch self {
-        case .active(let member), .inactive(let member, _), .unreachable(let member, _, _), .unusableURL(let member, _, _),
+        case .active(let member), .inactive(let member, _), .unreachable(let member, _, _),
+            .unusableURL(let member, _, _),
             .rejectedBy(let member, _, _, _), .protocolViolation(let member, _), .misdirected(let member),
             .unsendable(let member),
             .queueFull(let member), .snapshotSending(let member, _, _), .snapshotSent(let member, _, _),
-            .snapshotReceiving(let member, _, _), .snapshotReceived(let member, _, _), .snapshotReceiveFailed(let member, _):
+            .snapshotReceiving(let member, _, _), .snapshotReceived(let member, _, _),
+            .snapshotReceiveFailed(let member, _):
             member
-        case .rejectedEntry(let member, _), .snapshotProgress(let member, _, _, _), .snapshotResumed(let member, _, _): member
+        case .rejectedEntry(let member, _), .snapshotProgress(let member, _, _, _), .snapshotResumed(let member, _, _):
+            member
         case .answeredWithHTTP(let member, _, _), .reversed(let member): member
         case .rejected(let handshake, _, _): handshake.from
         }
@@ -80,7 +84,8 @@ package enum PeerLogEvent: Equatable, Sendable {
             case .senderRemoved: "rejected the stream from peer \(handshake.from) since it was removed"
             case .senderNotFound: "failed to find member \(handshake.from) in cluster \(local.cluster)"
             case .toMismatch: "streaming request ignored (ID mismatch got \(handshake.to) want \(local.member))"
-            case .incompatibleVersion, .senderTooOld, .busy, .other: "rejected peer \(handshake.from): \(rejection.text)"
+            case .incompatibleVersion, .senderTooOld, .busy, .other:
+                "rejected peer \(handshake.from): \(rejection.text)"
             }
         case .rejectedBy(let member, let rejection, let peerCluster, let local):
             switch rejection.reason {
@@ -117,14 +122,16 @@ package enum PeerLogEvent: Equatable, Sendable {
             "receiving database snapshot [index: \(position.index), from: \(member), size: \(bytes) bytes]"
         case .snapshotReceived(let member, let position, let bytes):
             "received and saved database snapshot [index: \(position.index), from: \(member), size: \(bytes) bytes]"
-        case .snapshotReceiveFailed(let member, let reason): "failed to receive a database snapshot from \(member): \(reason)"
+        case .snapshotReceiveFailed(let member, let reason):
+            "failed to receive a database snapshot from \(member): \(reason)"
         }
     }
 
     /// Events with the same member and key count as repetitions. Events with key 0 are never suppressed.
     var rateLimitKey: UInt8 {
         switch self {
-        case .snapshotSending, .snapshotSent, .snapshotReceiving, .snapshotReceived, .snapshotReceiveFailed, .snapshotProgress,
+        case .snapshotSending, .snapshotSent, .snapshotReceiving, .snapshotReceived, .snapshotReceiveFailed,
+            .snapshotProgress,
             .snapshotResumed:
             0
         case .active: 1
@@ -158,7 +165,9 @@ struct LogRateLimiter {
         guard event.rateLimitKey != 0 else { return true }
         let key = Key(member: event.member, rateLimitKey: event.rateLimitKey)
         if let last = lastLogged[key], second - last < seconds { return false }
-        if lastLogged.count >= PeerLimits.maxLogRateLimiterKeys { lastLogged = lastLogged.filter { second - $0.value < seconds } }
+        if lastLogged.count >= PeerLimits.maxLogRateLimiterKeys {
+            lastLogged = lastLogged.filter { second - $0.value < seconds }
+        }
         // Suppress new keys while the table is full, as happens when a client invents member IDs.
         guard lastLogged.count < PeerLimits.maxLogRateLimiterKeys || lastLogged[key] != nil else { return false }
         lastLogged[key] = second

@@ -4,8 +4,8 @@ import NIOCore
 
 /// The messages waiting to be sent to one peer, in two priorities.
 ///
-/// Heartbeats, votes, acknowledgements and queries overtake entries and forwarded proposals. Otherwise a 10 MB entry on a slow
-/// link would block them long enough to trigger an election and stall reads.
+/// Heartbeats, votes, acknowledgements and queries overtake entries and forwarded proposals. Otherwise a 10 MB entry on
+/// a slow link would block them long enough to trigger an election and stall reads.
 ///
 /// ```
 ///             small, or allowed to overtake
@@ -48,7 +48,9 @@ struct PeerSendQueue {
     }
 
     /// Whether the batch should be sent before the end of the tick.
-    var isBatchFull: Bool { batch.count >= PeerLimits.batchBytesTarget || batchMessages >= PeerLimits.frameMessagesTarget }
+    var isBatchFull: Bool {
+        batch.count >= PeerLimits.batchBytesTarget || batchMessages >= PeerLimits.frameMessagesTarget
+    }
 
     /// Removes the batched small messages and returns them as one frame.
     mutating func takeBatch() -> ByteBuffer? {

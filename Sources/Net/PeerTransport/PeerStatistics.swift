@@ -16,7 +16,8 @@ package struct PeerStatistics: Equatable, Sendable {
     package var messagesReceived: UInt64 = 0
     package var appendsReceived: UInt64 = 0
     package var bytesReceived: UInt64 = 0
-    /// Messages dropped because there was no connection, the queue was full, or the connection closed while they were queued.
+    /// Messages dropped because there was no connection, the queue was full, or the connection closed while they were
+    /// queued.
     package var messagesDropped: UInt64 = 0
     /// Inbound streams that were closed because of invalid input.
     package var protocolViolations: UInt64 = 0
@@ -25,8 +26,8 @@ package struct PeerStatistics: Equatable, Sendable {
     package var roundTrips = RoundTrips()
 }
 
-/// Round-trip times of the pings, one per second. Pings overtake large messages as heartbeats do, so they measure heartbeat
-/// latency.
+/// Round-trip times of the pings, one per second. Pings overtake large messages as heartbeats do, so they measure
+/// heartbeat latency.
 package struct RoundTrips: Equatable, Sendable {
     package private(set) var histogram = DurationHistogram.roundTrip
     package private(set) var count: UInt64 = 0

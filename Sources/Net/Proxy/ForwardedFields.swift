@@ -6,7 +6,8 @@ import NIOHTTP1
 /// Filters header fields for forwarding: hop-by-hop fields do not pass a proxy (RFC 9110 §7.6.1).
 enum ForwardedFields {
     private static let hopByHop: Set<String> = [
-        "connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "proxy-connection", "te", "trailer", "trailers",
+        "connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "proxy-connection", "te", "trailer",
+        "trailers",
         "transfer-encoding", "upgrade", "content-length", "expect",
     ]
     /// Response fields that the proxy sets itself. Browsers reject a response with duplicate CORS fields.
@@ -16,8 +17,8 @@ enum ForwardedFields {
 
     /// The request head to send to a member.
     ///
-    /// - Parameter via: The proxy's own `Via` value. It signals to the member that the connection's certificate is not the
-    ///   client's.
+    /// - Parameter via: The proxy's own `Via` value. It signals to the member that the connection's certificate is not
+    ///   the client's.
     static func head(of request: HTTPRequest, bodyBytes: Int, via: String) -> HTTPRequestHead {
         let fields = request.allFields
         let connectionOptions = connectionOptions(in: fields.map { ($0.name, $0.value) })
@@ -36,15 +37,16 @@ enum ForwardedFields {
         headers.add(name: "X-Forwarded-For", value: forwardedFor.joined(separator: ", "))
         headers.add(name: "Via", value: via)
         switch request.verb {
-        case .get, .head, .delete, .options: if bodyBytes > 0 { headers.add(name: "Content-Length", value: String(bodyBytes)) }
+        case .get, .head, .delete, .options:
+            if bodyBytes > 0 { headers.add(name: "Content-Length", value: String(bodyBytes)) }
         case .put, .post, .other: headers.add(name: "Content-Length", value: String(bodyBytes))
         }
         return HTTPRequestHead(
             version: .http1_1, method: HTTPMethod(rawValue: request.method), uri: target(of: request), headers: headers)
     }
 
-    /// The request target, with bytes that RFC 3986 §2 does not allow percent-encoded. etcd accepts such bytes and treats them
-    /// like their escapes.
+    /// The request target, with bytes that RFC 3986 §2 does not allow percent-encoded. etcd accepts such bytes and
+    /// treats them like their escapes.
     private static func target(of request: HTTPRequest) -> String {
         request.withTarget { bytes in
             bytes.withUnsafeBufferPointer { target in
@@ -77,6 +79,7 @@ enum ForwardedFields {
     /// The address in `127.0.0.1:1234` or `[::1]:1234` without the port; nil for a Unix socket client.
     private static func address(of client: [UInt8]) -> String? {
         guard let colon = client.lastIndex(of: UInt8(ascii: ":")) else { return nil }
-        return String(decoding: client[..<colon].filter { $0 != UInt8(ascii: "[") && $0 != UInt8(ascii: "]") }, as: UTF8.self)
+        return String(
+            decoding: client[..<colon].filter { $0 != UInt8(ascii: "[") && $0 != UInt8(ascii: "]") }, as: UTF8.self)
     }
 }

@@ -2,11 +2,11 @@ import HTTPTransport
 import NIOCore
 import NIOHTTP1
 
-/// Forwards one request to a member and streams the response back with backpressure: the next chunk is read once the client has
-/// accepted the last.
+/// Forwards one request to a member and streams the response back with backpressure: the next chunk is read once the
+/// client has accepted the last.
 ///
-/// A request that may have reached a member is retried on another only if it is read-only, because a write could otherwise be
-/// applied twice. (etcd's proxy retries writes too.) Confined to the proxy's event loop.
+/// A request that may have reached a member is retried on another only if it is read-only, because a write could
+/// otherwise be applied twice. (etcd's proxy retries writes too.) Confined to the proxy's event loop.
 final class Forwarding: MemberConnection.ResponseDelegate {
     private let proxy: ProxyHandler
     private let request: HTTPRequest
@@ -82,7 +82,8 @@ final class Forwarding: MemberConnection.ResponseDelegate {
         if let head = update.head {
             if head.status == .loopDetected, let url = connection?.url {
                 connection.take()?.close()
-                proxy.endpoints.demote(url, because: "it leads back to this proxy; correct the member's --advertise-client-urls")
+                proxy.endpoints.demote(
+                    url, because: "it leads back to this proxy; correct the member's --advertise-client-urls")
                 return tryNext()
             }
             hasResponseStarted = true

@@ -2,8 +2,8 @@ import HTTPTransport
 import NIOCore
 import NIOHTTP1
 
-/// A reusable connection to a member that carries one request at a time. It reads only on demand, so a slow client exerts
-/// backpressure on the member. Confined to the proxy's event loop.
+/// A reusable connection to a member that carries one request at a time. It reads only on demand, so a slow client
+/// exerts backpressure on the member. Confined to the proxy's event loop.
 final class MemberConnection: ChannelInboundHandler {
     typealias InboundIn = HTTPClientResponsePart
     typealias OutboundOut = HTTPClientRequestPart
@@ -148,7 +148,8 @@ final class MemberConnection: ChannelInboundHandler {
         fail("\(error)", isMemberFault: !Self.isCausedByRequest(error))
     }
 
-    /// Whether NIO rejected the request, or a response that echoes too much of it. The same would happen with any member.
+    /// Whether NIO rejected the request, or a response that echoes too much of it. The same would happen with any
+    /// member.
     private static func isCausedByRequest(_ error: any Error) -> Bool {
         [.invalidHeaderToken, .headerOverflow].contains(error as? HTTPParserError)
     }

@@ -38,7 +38,9 @@ final class MemberConnectionPool {
     /// Returns a connection to the pool after a complete response.
     func release(_ connection: MemberConnection) {
         let idleCount = idle[connection.url.text]?.count ?? 0
-        guard connection.isReusable, idleCount < ProxyConfiguration.maxIdleConnections else { return connection.close() }
+        guard connection.isReusable, idleCount < ProxyConfiguration.maxIdleConnections else {
+            return connection.close()
+        }
         connection.idleSince = .now()
         idle[connection.url.text, default: []].append(connection)
         connection.becomeIdle()
@@ -64,7 +66,9 @@ final class MemberConnectionPool {
         let boundConnection = NIOLoopBound(connection, eventLoop: loop)
         http.dial(url, timeout: configuration.dialTimeout) { bootstrap in
             bootstrap.channelOption(.maxMessagesPerRead, value: 1)
-                .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: ProxyConfiguration.chunkBytes))
+                .channelOption(
+                    .recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: ProxyConfiguration.chunkBytes)
+                )
                 .channelOption(.socketOption(.so_keepalive), value: 1)
         } initialize: { channel in
             try channel.pipeline.syncOperations.addHandler(boundConnection.value)
@@ -78,7 +82,8 @@ final class MemberConnectionPool {
             case .failure(let error):
                 remove(connection)
                 let isLocalLimit = [EMFILE, ENFILE, ENOBUFS, ENOMEM].contains((error as? IOError)?.errnoCode)
-                completion(.failure(isLocalLimit ? .tooMany : .failed(HTTPClientError(dialling: error, to: url).description)))
+                completion(
+                    .failure(isLocalLimit ? .tooMany : .failed(HTTPClientError(dialling: error, to: url).description)))
             }
         }
     }

@@ -6,8 +6,8 @@ package struct ProxyConfiguration: Sendable {
     package var isReadOnly = false
     /// The time for which a failed endpoint is skipped.
     package var failureWait = TimeAmount.seconds(5)
-    /// The interval between refreshes of the member list. While no member is known it is one second, unless this value is below
-    /// 30 s.
+    /// The interval between refreshes of the member list. While no member is known it is one second, unless this value
+    /// is below 30 s.
     package var refreshInterval = TimeAmount.seconds(30)
     /// The timeout for connecting to a member.
     package var dialTimeout = TimeAmount.seconds(1)

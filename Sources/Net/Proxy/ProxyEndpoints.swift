@@ -34,9 +34,11 @@ package final class ProxyEndpoints {
         return urls
     }
 
-    /// Replaces the endpoints, shuffled so that proxies spread their load. Endpoints that recently failed stay unavailable.
+    /// Replaces the endpoints, shuffled so that proxies spread their load. Endpoints that recently failed stay
+    /// unavailable.
     func replace(_ texts: [String]) {
-        let unavailable = Dictionary(all.map { ($0.url.text, $0.unavailableUntil) }, uniquingKeysWith: { first, _ in first })
+        let unavailable = Dictionary(
+            all.map { ($0.url.text, $0.unavailableUntil) }, uniquingKeysWith: { first, _ in first })
         all = texts.shuffled().compactMap { text in
             do throws(HTTPClientError) {
                 return Endpoint(url: try HTTPURL(parsing: text), unavailableUntil: unavailable[text] ?? nil)
@@ -52,7 +54,8 @@ package final class ProxyEndpoints {
 
     /// Moves an endpoint to the end of the order, after it accepted a connection and failed a request.
     ///
-    /// It stays available, because the request may have been the cause: a watch that outlasts the read timeout fails on every member.
+    /// It stays available, because the request may have been the cause: a watch that outlasts the read timeout fails on
+    /// every member.
     func demote(_ url: HTTPURL, because reason: String) {
         guard let index = all.firstIndex(where: { $0.url == url }) else { return }
         log.warning("failed to direct request to \(url.text): \(reason)")

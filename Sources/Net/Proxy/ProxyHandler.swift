@@ -3,13 +3,14 @@ import Logging
 import NIOCore
 import NIOHTTP1
 
-/// The v2 proxy: forwards HTTP requests, without interpreting them, to a cluster of which this process is not a member. Confined
-/// to its event loop, on which the listeners also run.
+/// The v2 proxy: forwards HTTP requests, without interpreting them, to a cluster of which this process is not a member.
+/// Confined to its event loop, on which the listeners also run.
 package final class ProxyHandler: HTTPResponder {
     package let endpoints: ProxyEndpoints
     let connections: MemberConnectionPool
     let metrics = ProxyMetrics()
-    /// This process's value of the `Via` field, by which it recognises a request that has come back to it (RFC 9110 §7.6.3).
+    /// This process's value of the `Via` field, by which it recognises a request that has come back to it (RFC 9110
+    /// §7.6.3).
     let via = "1.1 etclite-" + String(UInt64.random(in: .min ... .max), radix: 16)
     private let configuration: ProxyConfiguration
     private let policy: BrowserPolicy
@@ -79,7 +80,8 @@ package final class ProxyHandler: HTTPResponder {
         if path == "/v2/config/local/proxy" { return respondWithEndpoints(to: request, on: exchange) }
         if request.values(of: "via").contains(where: { $0.contains(via) }) {
             return Self.reject(
-                exchange, HTTPStatus(UInt16(HTTPResponseStatus.loopDetected.code)), "the request has come back to this proxy")
+                exchange, HTTPStatus(UInt16(HTTPResponseStatus.loopDetected.code)),
+                "the request has come back to this proxy")
         }
         metrics.recordRequest(request.verb)
         if request.bodyState == .tooLarge {
@@ -108,7 +110,8 @@ package final class ProxyHandler: HTTPResponder {
     private func respondWithEndpoints(to request: HTTPRequest, on exchange: HTTPExchange) {
         guard request.verb == .get else {
             let fields = [("Allow", "GET"), ("X-Content-Type-Options", "nosniff")]
-            return exchange.respond(.methodNotAllowed, .text, body: ByteBuffer(string: "Method Not Allowed\n"), fields: fields)
+            return exchange.respond(
+                .methodNotAllowed, .text, body: ByteBuffer(string: "Method Not Allowed\n"), fields: fields)
         }
         // Parsed URLs contain no quotes or control characters.
         let list = endpoints.available().map { "\"\($0.text)\"" }.joined(separator: ",")

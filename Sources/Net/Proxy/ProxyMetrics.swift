@@ -37,8 +37,11 @@ final class ProxyMetrics {
 
     func write(into page: inout ByteBuffer) {
         let methods = methods.map { (name: "\($0.key)".uppercased(), method: $0.value) }.sorted { $0.name < $1.name }
-        page.writeMetricHeader("etcd_proxy_requests_total", .counter, help: "Number of requests that the proxy has received.")
-        for (name, method) in methods { page.writeString("etcd_proxy_requests_total{method=\"\(name)\"} \(method.requests)\n") }
+        page.writeMetricHeader(
+            "etcd_proxy_requests_total", .counter, help: "Number of requests that the proxy has received.")
+        for (name, method) in methods {
+            page.writeString("etcd_proxy_requests_total{method=\"\(name)\"} \(method.requests)\n")
+        }
         page.writeMetricHeader(
             "etcd_proxy_handled_total", .counter,
             help: "Number of forwarded requests to which a member responded, by status code.")
@@ -48,11 +51,13 @@ final class ProxyMetrics {
             }
         }
         page.writeMetricHeader(
-            "etcd_proxy_dropped_total", .counter, help: "Number of requests that got no response from a member, by reason.")
+            "etcd_proxy_dropped_total", .counter,
+            help: "Number of requests that got no response from a member, by reason.")
         for (name, method) in methods {
             for reason in DropReason.allCases {
                 guard let count = method.dropped[reason] else { continue }
-                page.writeString("etcd_proxy_dropped_total{method=\"\(name)\",proxying_error=\"\(reason.rawValue)\"} \(count)\n")
+                page.writeString(
+                    "etcd_proxy_dropped_total{method=\"\(name)\",proxying_error=\"\(reason.rawValue)\"} \(count)\n")
             }
         }
         page.writeMetricHeader(

@@ -8,7 +8,8 @@ package enum AutoCertificate {
     /// X.509 has no dates after the year 9999.
     private static let maxYears = 7000
 
-    /// Generates `cert.pem` and `key.pem` in the directory unless both exist: P-521, subject `O=etcd`, for server authentication.
+    /// Generates `cert.pem` and `key.pem` in the directory unless both exist: P-521, subject `O=etcd`, for server
+    /// authentication.
     ///
     /// - Parameters:
     ///   - hosts: The host names and IP addresses of the listeners.
@@ -36,12 +37,14 @@ package enum AutoCertificate {
         let subject = try DistinguishedName { OrganizationName("etcd") }
         var names: [GeneralName] = []
         for host in hosts {
-            let name = IPAddress.bytes(host).map { GeneralName.ipAddress(.init(contentBytes: $0[...])) } ?? .dnsName(host)
+            let name =
+                IPAddress.bytes(host).map { GeneralName.ipAddress(.init(contentBytes: $0[...])) } ?? .dnsName(host)
             if !names.contains(name) { names.append(name) }
         }
         let now = Date()
         let certificate = try Certificate(
-            version: .v3, serialNumber: Certificate.SerialNumber(), publicKey: .init(key.publicKey), notValidBefore: now - 3600,
+            version: .v3, serialNumber: Certificate.SerialNumber(), publicKey: .init(key.publicKey),
+            notValidBefore: now - 3600,
             notValidAfter: now + Double(min(years, maxYears)) * 365 * 86_400, issuer: subject, subject: subject,
             signatureAlgorithm: .ecdsaWithSHA512,
             extensions: Certificate.Extensions {

@@ -1,4 +1,5 @@
-/// The key pairs, CA file and CRL of one `TLSPolicy`. Each is reloaded independently, so an invalid one does not block the others.
+/// The key pairs, CA file and CRL of one `TLSPolicy`. Each is reloaded independently, so an invalid one does not block
+/// the others.
 struct CertificateFiles: Sendable {
     private let settings: TLSSettings
     /// Each source is nil if its files are not configured.
@@ -21,7 +22,9 @@ struct CertificateFiles: Sendable {
         }
         let trustRoots = trustRoots
         if let file = settings.revocationFile {
-            revocationSource = try ReloadableFile([file]) { () throws(TLSError) in try RevocationList(file: file, trustRoots) }
+            revocationSource = try ReloadableFile([file]) { () throws(TLSError) in
+                try RevocationList(file: file, trustRoots)
+            }
         }
         keyPairSource = try Self.load(settings.keyPairFiles)
         clientKeyPairSource = try Self.load(settings.clientKeyPairFiles)
@@ -39,7 +42,9 @@ struct CertificateFiles: Sendable {
         Self.reload(&clientKeyPairSource, from: settings.clientKeyPairFiles, force: force, into: &outcome)
         var hasNewTrustRoots = false
         if let file = settings.trustedCAFile {
-            let trustRootsResult = trustRootsSource?.reload(force: force) { () throws(TLSError) in try TrustRoots(file: file) }
+            let trustRootsResult = trustRootsSource?.reload(force: force) { () throws(TLSError) in
+                try TrustRoots(file: file)
+            }
             if case .reloaded = trustRootsResult { hasNewTrustRoots = true }
             outcome.record(trustRootsResult, "CA certificates in \(file)")
         }
@@ -69,7 +74,8 @@ struct CertificateFiles: Sendable {
         }
         guard let leaf = source?.value.leaf else { return }
         outcome.record(
-            result, "certificate \(leaf.subject) in \(certificate), valid until \(CertificateTime.format(leaf.notAfter))")
+            result,
+            "certificate \(leaf.subject) in \(certificate), valid until \(CertificateTime.format(leaf.notAfter))")
     }
 }
 

@@ -38,7 +38,8 @@ package struct CertificateInfo: Sendable, Equatable {
         self.notBefore = notBefore
         self.notAfter = notAfter
         self.subject = subject.isEmpty ? "(no subject)" : subject.description
-        commonName = subject.flatMap { $0 }.last { $0.type == .RDNAttributeType.commonName }.flatMap { String($0.value) } ?? ""
+        commonName =
+            subject.flatMap { $0 }.last { $0.type == .RDNAttributeType.commonName }.flatMap { String($0.value) } ?? ""
         dnsNames = names.compactMap { if case .dnsName(let name) = $0 { name } else { nil } }
         addresses = names.compactMap { if case .ipAddress(let octets) = $0 { Array(octets.bytes) } else { nil } }
     }
@@ -48,18 +49,22 @@ package struct CertificateInfo: Sendable, Equatable {
 
     /// Describes why the certificate is outside its validity period at `now`; nil if it is valid.
     package func validityError(at now: Int) -> String? {
-        if now > notAfter { return "certificate \(subject) has expired: it was valid until \(CertificateTime.format(notAfter))" }
+        if now > notAfter {
+            return "certificate \(subject) has expired: it was valid until \(CertificateTime.format(notAfter))"
+        }
         if now < notBefore {
             return "certificate \(subject) is not valid yet: it is valid from \(CertificateTime.format(notBefore))"
         }
         return nil
     }
 
-    /// Whether the certificate is valid for an IP address or a host name. The leftmost label may be a wildcard (RFC 6125).
+    /// Whether the certificate is valid for an IP address or a host name. The leftmost label may be a wildcard (RFC
+    /// 6125).
     package func matchesHost(_ host: String) -> Bool {
         if let address = IPAddress.bytes(host) { return addresses.contains(address) }
         let hostLabels = CertificateInfo.labels(host)
-        return !hostLabels.isEmpty && dnsNames.contains { CertificateInfo.matches(CertificateInfo.labels($0), hostLabels) }
+        return !hostLabels.isEmpty
+            && dnsNames.contains { CertificateInfo.matches(CertificateInfo.labels($0), hostLabels) }
     }
 
     static func labels(_ name: String) -> [Substring] {
@@ -70,6 +75,7 @@ package struct CertificateInfo: Sendable, Equatable {
 
     static func matches(_ pattern: [Substring], _ host: [Substring]) -> Bool {
         guard pattern.count == host.count, let first = pattern.first else { return false }
-        return (first == "*" && pattern.count > 1 || first == host.first) && pattern.dropFirst().elementsEqual(host.dropFirst())
+        return (first == "*" && pattern.count > 1 || first == host.first)
+            && pattern.dropFirst().elementsEqual(host.dropFirst())
     }
 }

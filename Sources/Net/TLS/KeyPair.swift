@@ -30,6 +30,7 @@ struct KeyPair: Sendable {
         let bytes = try SecretFile.read(file, maxBytes: SecretFile.maxBytes)
         if let key = try? NIOSSLPrivateKey(bytes: bytes, format: .pem) { return key }
         let isEncrypted = String(decoding: bytes, as: UTF8.self).contains("ENCRYPTED")
-        throw TLSError("\(file) contains no readable private key (\(isEncrypted ? "it is encrypted" : "PEM is expected"))")
+        throw TLSError(
+            "\(file) contains no readable private key (\(isEncrypted ? "it is encrypted" : "PEM is expected"))")
     }
 }

@@ -10,8 +10,8 @@ enum ReloadResult {
 struct ReloadableFile<Value: Sendable>: Sendable {
     private(set) var value: Value
     private let files: [String]
-    /// The files' stamps, taken before `value` was read. `value` may be newer but never older, so a race costs at most one extra
-    /// read.
+    /// The files' stamps, taken before `value` was read. `value` may be newer but never older, so a race costs at most
+    /// one extra read.
     private var stamps: [SecretFile.Stamp?]
     /// The last load error, the stamps at that time, and whether the error has been reported.
     private var lastFailure: (reason: String, stamps: [SecretFile.Stamp?], isReported: Bool)?
@@ -22,11 +22,11 @@ struct ReloadableFile<Value: Sendable>: Sendable {
         value = try read()
     }
 
-    /// Reloads the files if they have changed since `value` was read. Invalid files are retried on every call, because a
-    /// certificate that is not valid yet becomes valid without changing.
+    /// Reloads the files if they have changed since `value` was read. Invalid files are retried on every call, because
+    /// a certificate that is not valid yet becomes valid without changing.
     ///
-    /// - Parameter force: Reloads unconditionally and always reports an error. Otherwise an error is reported once, and only if
-    ///   the files are the same in two consecutive calls, because they may be partly written.
+    /// - Parameter force: Reloads unconditionally and always reports an error. Otherwise an error is reported once, and
+    ///   only if the files are the same in two consecutive calls, because they may be partly written.
     mutating func reload(force: Bool, _ read: () throws(TLSError) -> Value) -> ReloadResult {
         let stamps = files.map(SecretFile.stamp)
         guard force || stamps != self.stamps else { return .unchanged }

@@ -42,7 +42,9 @@ package enum SecretFile {
             guard count >= 0 else { throw TLSError("read \(path): \(errorText(errno))") }
             if count == 0 { return bytes }
             bytes.append(contentsOf: chunk.prefix(count))
-            guard bytes.count <= maxBytes else { throw TLSError("\(path) is larger than the limit of \(maxBytes) bytes") }
+            guard bytes.count <= maxBytes else {
+                throw TLSError("\(path) is larger than the limit of \(maxBytes) bytes")
+            }
         }
     }
 
@@ -56,7 +58,8 @@ package enum SecretFile {
         return certificates
     }
 
-    /// Writes a file with mode 0600 under a temporary name and renames it when it is complete. Syncs the file and its directory.
+    /// Writes a file with mode 0600 under a temporary name and renames it when it is complete. Syncs the file and its
+    /// directory.
     static func write(_ text: String, to path: String) throws(TLSError) {
         let temporaryPath = path + ".new"
         unlink(temporaryPath)
@@ -96,7 +99,9 @@ package enum SecretFile {
         var prefix = path.hasPrefix("/") ? "/" : ""
         for part in path.split(separator: "/") {
             prefix += (prefix.isEmpty || prefix == "/" ? "" : "/") + part
-            guard mkdir(prefix, 0o700) == 0 || errno == EEXIST else { throw TLSError("mkdir \(prefix): \(errorText(errno))") }
+            guard mkdir(prefix, 0o700) == 0 || errno == EEXIST else {
+                throw TLSError("mkdir \(prefix): \(errorText(errno))")
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 import NIOSSL
 
-/// The immutable NIOSSL server contexts, client configuration and verifier built from one version of the certificate files.
+/// The immutable NIOSSL server contexts, client configuration and verifier built from one version of the certificate
+/// files.
 struct TLSContexts: Sendable {
     /// Nil if no certificate is configured.
     private(set) var server: NIOSSLContext?
@@ -21,7 +22,8 @@ struct TLSContexts: Sendable {
         self.revocations = revocations
         verifier = ChainVerifier(trustRoots, revocations)
         var client = TLSConfiguration.makeClientConfiguration()
-        // `ChainVerifier` has the trust anchors and checks the host name. NIOSSL would also accept the common name, unlike Go.
+        // `ChainVerifier` has the trust anchors and checks the host name. NIOSSL would also accept the common name,
+        // unlike Go.
         client.trustRoots = .certificates([])
         client.certificateVerification = settings.trustsAnyServer ? .none : .noHostnameVerification
         TLSContexts.apply(settings, to: &client)
@@ -64,7 +66,8 @@ struct TLSContexts: Sendable {
         configuration.maximumTLSVersion = settings.maximumVersion == .tls12 ? .tlsv12 : .tlsv13
         // BoringSSL's defaults omit P-521, which etcd uses for its self-signed certificates.
         configuration.verifySignatureAlgorithms = [
-            .ecdsaSecp256R1Sha256, .rsaPssRsaeSha256, .rsaPkcs1Sha256, .ecdsaSecp384R1Sha384, .rsaPssRsaeSha384, .rsaPkcs1Sha384,
+            .ecdsaSecp256R1Sha256, .rsaPssRsaeSha256, .rsaPkcs1Sha256, .ecdsaSecp384R1Sha384, .rsaPssRsaeSha384,
+            .rsaPkcs1Sha384,
             .rsaPssRsaeSha512, .rsaPkcs1Sha512, .ed25519, .ecdsaSecp521R1Sha512,
         ]
         configuration.curves = [.x25519_MLKEM768, .x25519, .secp256r1, .secp384r1, .secp521r1]

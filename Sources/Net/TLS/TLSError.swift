@@ -1,4 +1,5 @@
-/// An unusable certificate file. The description is one sentence with the file and, where relevant, the subject and the date.
+/// An unusable certificate file. The description is one sentence with the file and, where relevant, the subject and the
+/// date.
 package struct TLSError: Error, Equatable, CustomStringConvertible {
     package let description: String
 

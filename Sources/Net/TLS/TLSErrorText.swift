@@ -1,6 +1,7 @@
 import NIOSSL
 
-/// Describes TLS errors, in the wording of Go's `crypto/tls` where it has one, because users and scripts of etcd know it.
+/// Describes TLS errors, in the wording of Go's `crypto/tls` where it has one, because users and scripts of etcd know
+/// it.
 package enum TLSErrorText {
     /// Whether the connection ended without close_notify, so that an attacker may have truncated the data.
     package static func isUncleanShutdown(_ error: any Error) -> Bool { error as? NIOSSLError == .uncleanShutdown }
@@ -25,7 +26,10 @@ package enum TLSErrorText {
 
     /// Most specific first.
     private static let known: [(key: String, text: String)] = [
-        ("KEY_USAGE_BIT_INCORRECT", "tls: the certificate's key usage lacks digitalSignature. Issue it again with that usage"),
+        (
+            "KEY_USAGE_BIT_INCORRECT",
+            "tls: the certificate's key usage lacks digitalSignature. Issue it again with that usage"
+        ),
         ("PEER_DID_NOT_RETURN_A_CERTIFICATE", "tls: client didn't provide a certificate"),
         ("ALERT_BAD_CERTIFICATE", "remote error: tls: bad certificate"),
         ("ALERT_CERTIFICATE_REQUIRED", "remote error: tls: certificate required"),
@@ -48,6 +52,7 @@ package enum TLSErrorText {
     /// Extracts the reason from `error:1000007d:SSL routines:OPENSSL_internal:SOME_REASON at …`.
     private static func reason(_ message: String) -> String {
         guard let begin = message.firstRange(of: "OPENSSL_internal:")?.upperBound else { return message }
-        return message[begin...].prefix { $0 != " " && $0 != ";" }.lowercased().split(separator: "_").joined(separator: " ")
+        return message[begin...].prefix { $0 != " " && $0 != ";" }.lowercased().split(separator: "_").joined(
+            separator: " ")
     }
 }

@@ -5,14 +5,15 @@ import Synchronization
 
 /// The TLS configuration and admission rules for one kind of connection (client or peer), inbound and outbound.
 ///
-/// New connections use the most recently loaded files; established connections are not affected by a reload. Thread-safe.
-/// `reload` and `poll` do blocking file I/O and must not run on an event loop.
+/// New connections use the most recently loaded files; established connections are not affected by a reload.
+/// Thread-safe. `reload` and `poll` do blocking file I/O and must not run on an event loop.
 package final class TLSPolicy: Sendable {
     /// The result of `reload` or `poll`.
     package struct ReloadOutcome: Equatable, Sendable {
         /// Describes the files that new connections use from now on; nil if nothing was reloaded.
         package var renewed: String?
-        /// Describes the new files that are invalid, whose previous versions stay in use. Reported once per version of the files.
+        /// Describes the new files that are invalid, whose previous versions stay in use. Reported once per version of
+        /// the files.
         package var failure: String?
 
         package static let unchanged = ReloadOutcome()
@@ -80,20 +81,23 @@ package final class TLSPolicy: Sendable {
             throw TLSError("no server certificate is configured")
         }
         let verification = HandshakeVerification(
-            contexts.verifier, for: .client, on: verifications, permits: largeHandshakes, nameRejection: nameRejection(of:))
+            contexts.verifier, for: .client, on: verifications, permits: largeHandshakes,
+            nameRejection: nameRejection(of:))
         let handler = NIOSSLServerHandler(context: context, customVerificationCallback: verification.verify)
         try pipeline.addHandlers([handler, verification], position: .before(next))
         return handler
     }
 
-    /// Appends the handlers that encrypt an outbound connection. The server's certificate must be valid for `host` unless
-    /// `trustsAnyServer` is set.
+    /// Appends the handlers that encrypt an outbound connection. The server's certificate must be valid for `host`
+    /// unless `trustsAnyServer` is set.
     ///
     /// - Parameters:
     ///   - host: A name or an IP address; nil for a Unix domain socket, which is verified as `localhost`.
     ///   - protocols: Offered in ALPN.
     @discardableResult
-    package func addClientHandlers(to pipeline: ChannelPipeline.SynchronousOperations, host: String?, protocols: [String] = [])
+    package func addClientHandlers(
+        to pipeline: ChannelPipeline.SynchronousOperations, host: String?, protocols: [String] = []
+    )
         throws
         -> NIOSSLClientHandler
     {
@@ -114,7 +118,8 @@ package final class TLSPolicy: Sendable {
             return handler
         }
         let verification = HandshakeVerification(
-            verifier, for: .server(host: host), on: verifications, permits: largeHandshakes, nameRejection: nameRejection(of:))
+            verifier, for: .server(host: host), on: verifications, permits: largeHandshakes,
+            nameRejection: nameRejection(of:))
         let handler = try NIOSSLClientHandler(
             context: context, serverHostname: name, customVerificationCallback: verification.verify)
         try pipeline.addHandlers([handler, verification])
@@ -137,7 +142,9 @@ package final class TLSPolicy: Sendable {
     ///   - certificate: The other side's certificate, if it presented one.
     ///   - address: The remote IP address without a port; nil for a Unix domain socket.
     ///   - isOutbound: Whether this side opened the connection.
-    package func checkAdmission(_ certificate: NIOSSLCertificate?, from address: String?, isOutbound: Bool = false) -> Admission {
+    package func checkAdmission(_ certificate: NIOSSLCertificate?, from address: String?, isOutbound: Bool = false)
+        -> Admission
+    {
         // The handshake succeeded without a certificate, so none is required.
         guard let certificate else { return .admitted(nil) }
         if isOutbound, settings.trustsAnyServer { return .admitted(nil) }
@@ -151,9 +158,12 @@ package final class TLSPolicy: Sendable {
             return .rejected(reason)
         }
         // A resumed session skips verification, and its certificate may have expired since the first handshake.
-        if !isOutbound, let problem = info.validityError(at: CertificateTime.now()) { return .rejected("tls: \(problem)") }
+        if !isOutbound, let problem = info.validityError(at: CertificateTime.now()) {
+            return .rejected("tls: \(problem)")
+        }
         if let reason = nameRejection(in: info) { return .rejected(reason) }
-        guard settings.checksAddress, !isOutbound, let address, !(info.addresses.isEmpty && info.dnsNames.isEmpty) else {
+        guard settings.checksAddress, !isOutbound, let address, !(info.addresses.isEmpty && info.dnsNames.isEmpty)
+        else {
             return .admitted(info)
         }
         guard let bytes = IPAddress.bytes(address) else { return .rejected(TLSPolicy.mismatchMessage(address, info)) }
@@ -172,7 +182,8 @@ package final class TLSPolicy: Sendable {
         let isAllowed = settings.allowedCommonNames.contains { $0.utf8.elementsEqual(info.commonName.utf8) }
         if !settings.allowedCommonNames.isEmpty, !isAllowed {
             let names = settings.allowedCommonNames.joined(separator: " or ")
-            return "tls: client certificate authentication failed: \(info.subject) does not have the common name \(names)"
+            return
+                "tls: client certificate authentication failed: \(info.subject) does not have the common name \(names)"
         }
         if !settings.allowedHostnames.isEmpty, !settings.allowedHostnames.contains(where: info.matchesHost) {
             let names = settings.allowedHostnames.joined(separator: " or ")
@@ -209,7 +220,7 @@ package final class TLSPolicy: Sendable {
                         $0.renewals = $0.renewals + 1
                         $0.contexts = contexts
                         $0.clients = [:]
-                     }
+                    }
                 }
             } catch {
                 outcome = ReloadOutcome(failure: error.description)
@@ -242,8 +253,8 @@ package final class TLSPolicy: Sendable {
         }
     }
 
-    /// Returns a warning with file, subject and date for each certificate in use that is not valid now or expires within
-    /// `secondsAhead`, and for each certificate of the CA file that is not trusted.
+    /// Returns a warning with file, subject and date for each certificate in use that is not valid now or expires
+    /// within `secondsAhead`, and for each certificate of the CA file that is not trusted.
     package func validityWarnings(at now: Int = CertificateTime.now(), secondsAhead: Int = 0) -> [String] {
         let contexts = state.withLock { $0.contexts }
         let certificates = [

@@ -50,6 +50,9 @@ package struct TLSSettings: Sendable, Equatable {
         if let clientCertificateFile, let clientKeyFile { (clientCertificateFile, clientKeyFile) } else { nil }
     }
 
-    /// Whether no certificate, key or CA is configured: ports are plaintext, and outbound TLS trusts only the system's CAs.
-    package var isEmpty: Bool { certificateFile == nil && keyFile == nil && clientCertificateFile == nil && trustedCAFile == nil }
+    /// Whether no certificate, key or CA is configured: ports are plaintext, and outbound TLS trusts only the system's
+    /// CAs.
+    package var isEmpty: Bool {
+        certificateFile == nil && keyFile == nil && clientCertificateFile == nil && trustedCAFile == nil
+    }
 }

@@ -1,6 +1,7 @@
 import ReplicaCore
 
-/// The etcd versions that clients are told, derived from `--etcd-version` and the version that the members have agreed on.
+/// The etcd versions that clients are told, derived from `--etcd-version` and the version that the members have agreed
+/// on.
 package struct ReportedVersion {
     /// For example `3.7.1` or `3.6.0-rc.1`.
     package let server: String

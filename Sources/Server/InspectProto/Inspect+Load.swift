@@ -46,7 +46,7 @@ extension Inspect {
             fileprivate init(api: UInt8, text: Data?) {
                 self.api = api
                 self.text = text
-             }
+            }
         }
 
         package struct Counts: Codable, Sendable {
@@ -58,7 +58,9 @@ extension Inspect {
             package init() {}
 
             /// One request.
-            package init(isWrite: Bool, bytes: Int) { (reads, writes, writtenBytes) = isWrite ? (0, 1, Int64(bytes)) : (1, 0, 0) }
+            package init(isWrite: Bool, bytes: Int) {
+                (reads, writes, writtenBytes) = isWrite ? (0, 1, Int64(bytes)) : (1, 0, 0)
+            }
 
             package var requests: Int64 { Self.sum(reads, writes) }
 
@@ -68,7 +70,9 @@ extension Inspect {
                 writtenBytes = Self.sum(writtenBytes, other.writtenBytes)
             }
 
-            private static func sum(_ one: Int64, _ other: Int64) -> Int64 { Int64(clamping: Int128(one) + Int128(other)) }
+            private static func sum(_ one: Int64, _ other: Int64) -> Int64 {
+                Int64(clamping: Int128(one) + Int128(other))
+            }
         }
 
         package struct Row: Codable, Sendable {
@@ -78,7 +82,7 @@ extension Inspect {
             package init(_ name: Name, _ counts: Counts) {
                 self.name = name
                 self.counts = counts
-             }
+            }
         }
 
         package let origin: Origin
@@ -91,13 +95,16 @@ extension Inspect {
             self.clients = clients
         }
 
-        /// Sums rows of the same name. Returns the busiest ones in order, followed by the sum of the others for each API.
+        /// Sums rows of the same name. Returns the busiest ones in order, followed by the sum of the others for each
+        /// API.
         package static func busiest(_ count: Int, of rows: [Row]) -> [Row] {
             func summed(_ rows: [Row]) -> [Row] {
                 var sums: [Name: Counts] = [:]
                 for row in rows { sums[row.name, default: Counts()].add(row.counts) }
                 return sums.map { Row($0.key, $0.value) }.sorted {
-                    guard $0.counts.requests == $1.counts.requests else { return $0.counts.requests > $1.counts.requests }
+                    guard $0.counts.requests == $1.counts.requests else {
+                        return $0.counts.requests > $1.counts.requests
+                    }
                     guard $0.name.api == $1.name.api else { return $0.name.api > $1.name.api }
                     return ($0.name.text ?? Data()).lexicographicallyPrecedes($1.name.text ?? Data())
                 }

@@ -3,7 +3,8 @@ import GoCompat
 import History
 import MVCC
 
-/// The JSON messages of the routes below `/etclite/inspect/`, shared by the server and `etclitectl`. Keys and values are base64.
+/// The JSON messages of the routes below `/etclite/inspect/`, shared by the server and `etclitectl`. Keys and values
+/// are base64.
 package enum Inspect {
     package static let pathPrefix = "/etclite/inspect/"
 
@@ -19,7 +20,8 @@ package enum Inspect {
     package static let forgetPath = "/etclite/forget"
     /// Returns an `UpgradeReport`. With `format`, it first finalizes the upgrade to that format.
     package static let upgradePath = "/etclite/upgrade"
-    /// Accepts the state that a member has flushed, which needs neither a quorum nor free space, but may lack recent writes.
+    /// Accepts the state that a member has flushed, which needs neither a quorum nor free space, but may lack recent
+    /// writes.
     package static let serializableQuery = "?serializable=true"
 
     /// The parameters of all routes. Each route ignores those of the others.
@@ -75,9 +77,12 @@ package enum Inspect {
             }
         }
 
-        package var moment: Moment? { index.map(Moment.index) ?? revision.map(Moment.revision) ?? time.map(Moment.time) }
+        package var moment: Moment? {
+            index.map(Moment.index) ?? revision.map(Moment.revision) ?? time.map(Moment.time)
+        }
 
-        /// The client must still apply the filter: a member of 1.0.0 ignores it, and one with too many terms is not sent.
+        /// The client must still apply the filter: a member of 1.0.0 ignores it, and one with too many terms is not
+        /// sent.
         package mutating func setFilter(_ filter: ChangeFilter, in space: KeySpace) {
             let prefixes = filter.excluded.filter { $0.space == space }.map { Data($0.range.start) }
             guard filter.actions.count + filter.users.count + prefixes.count <= Self.maxFilterTerms else { return }
@@ -116,7 +121,8 @@ package enum Inspect {
         package let bytesNeededForBase: Int
 
         package init(
-            _ origin: Origin, isRecording: Bool, current: HistoryPosition, windows: [RetainedWindow], problems: [String],
+            _ origin: Origin, isRecording: Bool, current: HistoryPosition, windows: [RetainedWindow],
+            problems: [String],
             archiver: ArchiverStatus
         ) {
             allowedBytes = archiver.allowedBytes
@@ -137,7 +143,7 @@ package enum Inspect {
         package init(_ origin: Origin, _ status: ForgetStatus) {
             self.origin = origin
             self.status = status
-         }
+        }
     }
 
     /// As in `UpgradeStatus`.
@@ -198,7 +204,7 @@ package enum Inspect {
         package init(member: UInt64, clientURLs: [String]) {
             self.member = member
             self.clientURLs = clientURLs
-         }
+        }
     }
 
     /// A page of changes, in the order in which they happened. It may be empty although more follow.
@@ -272,9 +278,10 @@ package enum Inspect {
         package init(_ reason: Reason, _ message: String) {
             self.reason = reason
             self.message = message
-         }
+        }
 
-        package static let denied = Failure(.denied, "permission denied; name a user who has the permission with --user")
+        package static let denied = Failure(
+            .denied, "permission denied; name a user who has the permission with --user")
 
         package init(_ error: HistoryError) {
             switch error {
@@ -356,7 +363,8 @@ package enum Inspect {
 
         package func change(in space: KeySpace) -> KeyChange {
             KeyChange(
-                space: space, key: Array(key), index: index, revision: revision, time: time, user: user.map { Array($0) },
+                space: space, key: Array(key), index: index, revision: revision, time: time,
+                user: user.map { Array($0) },
                 client: Array(client), action: action, before: before?.state, after: after?.state)
         }
     }

@@ -1,7 +1,8 @@
 import Codec
 import History
 
-/// The fields of `Inspect.Change` as varints and byte strings. As JSON, a change costs more to send than to read from a segment.
+/// The fields of `Inspect.Change` as varints and byte strings. As JSON, a change costs more to send than to read from a
+/// segment.
 package enum PackedChanges {
     package static func encode(_ changes: [KeyChange]) -> [UInt8] {
         var writer = ByteWriter()
@@ -27,7 +28,8 @@ package enum PackedChanges {
             guard let key = reader.readString(), let index = reader.readVarint(), let revision = reader.readSigned(),
                 let time = reader.readSigned(), let user = reader.readOptional({ $0.readString() }),
                 let client = reader.readString(), let action = reader.readByte().flatMap(ChangeAction.init(rawValue:)),
-                let before = reader.readOptional({ $0.readState() }), let after = reader.readOptional({ $0.readState() })
+                let before = reader.readOptional({ $0.readState() }),
+                let after = reader.readOptional({ $0.readState() })
             else { return nil }
             changes.append(
                 KeyChange(
@@ -48,7 +50,9 @@ extension ByteWriter {
 
     fileprivate mutating func writeState(_ state: KeyState) {
         write(state.value)
-        for number in [state.created, state.modified, state.version, state.lease, state.ttlClockOffset] { writeSigned(number) }
+        for number in [state.created, state.modified, state.version, state.lease, state.ttlClockOffset] {
+            writeSigned(number)
+        }
         writeVarint(state.isDirectory ? 1 : 0)
         writeOptional(state.expiration) { $0.writeSigned($1) }
     }
@@ -66,12 +70,14 @@ extension ByteReader {
     }
 
     fileprivate mutating func readState() -> KeyState? {
-        guard let value = readString(), let created = readSigned(), let modified = readSigned(), let version = readSigned(),
+        guard let value = readString(), let created = readSigned(), let modified = readSigned(),
+            let version = readSigned(),
             let lease = readSigned(), let offset = readSigned(), let directory = readVarint(),
             let expiration = readOptional({ $0.readSigned() })
         else { return nil }
         return KeyState(
-            value: value, created: created, modified: modified, version: version, lease: lease, isDirectory: directory != 0,
+            value: value, created: created, modified: modified, version: version, lease: lease,
+            isDirectory: directory != 0,
             expiration: expiration
         ).with(ttlClockOffset: offset)
     }

@@ -4,7 +4,8 @@ import Logging
 import ReplicaRuntime
 import StorageFiles
 
-/// The server's entry point: parses the options, starts the components, serves until a signal arrives, and shuts down gracefully.
+/// The server's entry point: parses the options, starts the components, serves until a signal arrives, and shuts down
+/// gracefully.
 package enum EtcliteServer {
     /// - Parameter arguments: The command line without the program name.
     package static func run(arguments: [String], environment: [String: String]) -> Never {
@@ -18,8 +19,8 @@ package enum EtcliteServer {
         case .run(let configuration, let notices) where configuration.isImportDryRun:
             exit(ImportDryRun.run(configuration, notices: notices))
         case .run(let configuration, let notices):
-            // Block the signals before any thread exists, so that all threads inherit the mask and only the main thread receives
-            // them.
+            // Block the signals before any thread exists, so that all threads inherit the mask and only the main thread
+            // receives them.
             Signals.blockForMainThread()
             BackgroundPool.startSpareThread()
             ProcessRestart.restoreProcessName(environment)
@@ -57,8 +58,8 @@ enum Signals {
     static func blockForMainThread() {
         var set = awaited
         pthread_sigmask(SIG_BLOCK, &set, nil)
-        // A disconnected client or a file at its size limit (`ulimit -f`) should surface as a write error instead. SIGUSR1 and
-        // SIGUSR2 are ignored as in etcd.
+        // A disconnected client or a file at its size limit (`ulimit -f`) should surface as a write error instead.
+        // SIGUSR1 and SIGUSR2 are ignored as in etcd.
         for ignored in [SIGPIPE, SIGUSR1, SIGUSR2, SIGXFSZ] { signal(ignored, SIG_IGN) }
     }
 

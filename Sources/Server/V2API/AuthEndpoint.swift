@@ -53,7 +53,9 @@ package final class AuthEndpoint {
         }
     }
 
-    package func respond(aboutUser name: AuthName, _ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange) {
+    package func respond(
+        aboutUser name: AuthName, _ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange
+    ) {
         switch request.verb {
         case .put: setUser(name, request, by: user, on: exchange)
         case .delete: change(.deleteUser(name), request, by: user, on: exchange)
@@ -87,13 +89,15 @@ package final class AuthEndpoint {
         func propose(_ password: [UInt8]?) {
             if isUpdate {
                 change(
-                    .updateUser(name: name, password: password, grant: parsed.grant, revoke: parsed.revoke), request, by: user,
+                    .updateUser(name: name, password: password, grant: parsed.grant, revoke: parsed.revoke), request,
+                    by: user,
                     on: exchange)
             } else if parsed.roles.isEmpty {
                 change(.setUser(name: name, password: password), request, by: user, on: exchange)
             } else {
                 change(
-                    .createUser(User(name: name, password: password ?? [], roles: parsed.roles)), request, by: user, on: exchange)
+                    .createUser(User(name: name, password: password ?? [], roles: parsed.roles)), request, by: user,
+                    on: exchange)
             }
         }
         guard !parsed.password.isEmpty else { return propose(nil) }
@@ -121,7 +125,9 @@ package final class AuthEndpoint {
         }
     }
 
-    package func respond(aboutRole name: AuthName, _ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange) {
+    package func respond(
+        aboutRole name: AuthName, _ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange
+    ) {
         switch request.verb {
         case .put: setRole(name, request, by: user, on: exchange)
         case .delete: change(.deleteRole(name), request, by: user, on: exchange)
@@ -144,7 +150,8 @@ package final class AuthEndpoint {
         guard parsed.isWithinLimits else { return reject(.limitExceeded, on: exchange) }
         let isUpdate = !(parsed.grant?.isEmpty ?? true) || !(parsed.revoke?.isEmpty ?? true)
         guard isUpdate else {
-            return change(.createRole(Role(name: name, permissions: parsed.permissions)), request, by: user, on: exchange)
+            return change(
+                .createRole(Role(name: name, permissions: parsed.permissions)), request, by: user, on: exchange)
         }
         if !parsed.permissions.isEmpty {
             return reject(.badRequest, "Role JSON contains both permissions and grant/revoke", on: exchange)
@@ -160,14 +167,17 @@ package final class AuthEndpoint {
         encode: @escaping @Sendable (AuthStores) -> ByteBuffer
     ) {
         list.get(on: replica) { [replica, loop] done in
-            BackgroundPool.requests.run(on: loop, { [access = replica.authStores] in encode(access) }) { done($0.get()) }
+            BackgroundPool.requests.run(on: loop, { [access = replica.authStores] in encode(access) }) {
+                done($0.get())
+            }
         } completion: { [self] body in
             guard exchange.isOpen else { return }
             if isAllowed() { succeed(body, on: exchange) } else { HTTPResponses.insufficientCredentials(exchange) }
         }
     }
 
-    private func change(_ command: V2AuthCommand, _ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange) {
+    private func change(_ command: V2AuthCommand, _ request: HTTPRequest, by user: AuthName?, on exchange: HTTPExchange)
+    {
         let client = Requester(user: user, address: request.remoteAddress, commonName: request.commonName).client
         replica.changeV2Auth(command, client: client) { [self] result in
             switch result {
@@ -214,15 +224,19 @@ package final class AuthEndpoint {
 
     /// etcd's status and message for each error.
     private static func errorResponse(to error: V2AuthError) -> (HTTPStatus, [UInt8]) {
-        func text(_ before: String, _ name: [UInt8], _ after: String) -> [UInt8] { Array(before.utf8) + name + Array(after.utf8) }
+        func text(_ before: String, _ name: [UInt8], _ after: String) -> [UInt8] {
+            Array(before.utf8) + name + Array(after.utf8)
+        }
         return switch error {
         case .emptyPassword(let user): (.badRequest, text("Cannot create user ", user, " with an empty password"))
         case .userExists(let user): (.conflict, text("User ", user, " already exists."))
         case .noSuchUser(let user): (.notFound, text("User ", user, " does not exist."))
         case .noUserToDelete(let user): (.notFound, text("User ", user, " does not exist"))
-        case .userNotChanged: (.badRequest, text("User not updated. Use grant/revoke/password to update the user.", [], ""))
+        case .userNotChanged:
+            (.badRequest, text("User not updated. Use grant/revoke/password to update the user.", [], ""))
         case .roleGranted(let role, let user): (.conflict, text("Granting duplicate role ", role, " for user ") + user)
-        case .roleNotGranted(let role, let user): (.conflict, text("Revoking ungranted role ", role, " for user ") + user)
+        case .roleNotGranted(let role, let user):
+            (.conflict, text("Revoking ungranted role ", role, " for user ") + user)
         case .cannotDeleteRootUser: (.forbidden, text("Cannot delete root user while auth is enabled.", [], ""))
         case .roleIsBuiltIn(let role): (.forbidden, text("Cannot modify role ", role, ": is root role."))
         case .roleExists(let role): (.conflict, text("Role ", role, " already exists."))

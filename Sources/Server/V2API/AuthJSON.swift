@@ -2,8 +2,8 @@ import Auth
 import GoCompat
 import HTTPTransport
 
-/// Parses `/v2/auth` request bodies as etcd does: unknown fields are ignored, null means absent, and a field of the wrong type
-/// invalidates the whole body.
+/// Parses `/v2/auth` request bodies as etcd does: unknown fields are ignored, null means absent, and a field of the
+/// wrong type invalidates the whole body.
 enum AuthJSON {
     struct UserRequest {
         var name: AuthName

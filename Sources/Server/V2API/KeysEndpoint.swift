@@ -74,7 +74,8 @@ package final class KeysEndpoint {
 
     /// - Parameter key: The key as the client sent it.
     private func authorize(
-        _ verdict: Authenticator.Verdict, _ operation: KeysOperation, _ request: HTTPRequest, _ path: TreePath, _ key: AuthName,
+        _ verdict: Authenticator.Verdict, _ operation: KeysOperation, _ request: HTTPRequest, _ path: TreePath,
+        _ key: AuthName,
         recursive: Bool, on exchange: HTTPExchange
     ) {
         let user: AuthName?
@@ -116,19 +117,23 @@ package final class KeysEndpoint {
         case .watch(let recursive, let isStream, let since):
             // A watch opened while authentication is off needs guest permission once it is turned on.
             WatchResponder(
-                exchange, replica: replica, isStream: isStream, waitIndex: since, clusterID: clusterID, guardedBy: watches,
+                exchange, replica: replica, isStream: isStream, waitIndex: since, clusterID: clusterID,
+                guardedBy: watches,
                 permission ?? WatchPermission(user: nil, key: path.bytes, recursive: recursive), policy: policy
             ).start(path, recursive: recursive)
         case .change(let command, let onlyAction):
             let timing = metrics.begin(
-                request.verb == .put ? .put : request.verb == .post ? .post : .delete, path, from: request, as: permission?.user,
+                request.verb == .put ? .put : request.verb == .post ? .post : .delete, path, from: request,
+                as: permission?.user,
                 valueBytes: command.value.count)
             if machines.owns(path) {
                 let error = V2Error.keyword(path, index: replica.status.keysIndex)
                 return reject(error, timing, on: exchange)
             }
             guard command.isWithinLimits else { return reject(.pathTooLong, timing, on: exchange) }
-            let client = Requester(user: permission?.user, address: request.remoteAddress, commonName: request.commonName).client
+            let client = Requester(
+                user: permission?.user, address: request.remoteAddress, commonName: request.commonName
+            ).client
             let token = replica.propose(command, client: client) { [self] result in
                 switch result {
                 case .applied(let event):
@@ -159,7 +164,9 @@ package final class KeysEndpoint {
                 try parameters.add(request.body.readableBytesUInt8Span)
             }
             if let query {
-                try request.withTarget { target throws(FormEncoding.SyntaxError) in try parameters.add(target.extracting(query)) }
+                try request.withTarget { target throws(FormEncoding.SyntaxError) in
+                    try parameters.add(target.extracting(query))
+                }
             }
         } catch {
             throw .form(error.cause)
@@ -215,14 +222,15 @@ package final class KeysEndpoint {
                 }
                 return succeed(.ok, index: result.index, status.origin, body: body, on: exchange)
             }
-            respondWithOutcome(result.outcome, at: path, index: result.index, status, timing, isHead: isHead, on: exchange)
+            respondWithOutcome(
+                result.outcome, at: path, index: result.index, status, timing, isHead: isHead, on: exchange)
         }
         withdraw(token, timing, onCloseOf: exchange)
     }
 
-    /// Withdraws the request when its client disconnects. A client that has only half-closed may still read, and usually gets its
-    /// response at once. Without a leader, however, the request would wait and could take effect after the client has given up,
-    /// so it is withdrawn too.
+    /// Withdraws the request when its client disconnects. A client that has only half-closed may still read, and
+    /// usually gets its response at once. Without a leader, however, the request would wait and could take effect after
+    /// the client has given up, so it is withdrawn too.
     private func withdraw(_ token: RequestToken, _ timing: RequestMetrics.Timing, onCloseOf exchange: HTTPExchange) {
         if token == .completed { return }
         exchange.onClose { [self] in replica.withdraw(token) }
@@ -233,9 +241,11 @@ package final class KeysEndpoint {
         }
     }
 
-    /// - Parameter status: Passed in so that it is fetched only once; fetching it is a tenth of the cost of a read here.
+    /// - Parameter status: Passed in so that it is fetched only once; fetching it is a tenth of the cost of a read
+    ///   here.
     private func respondWithOutcome(
-        _ outcome: ReadResult.Outcome, at path: TreePath, index: UInt64, _ status: ReplicaStatus, _ timing: RequestMetrics.Timing,
+        _ outcome: ReadResult.Outcome, at path: TreePath, index: UInt64, _ status: ReplicaStatus,
+        _ timing: RequestMetrics.Timing,
         isHead: Bool = false, on exchange: HTTPExchange
     ) {
         switch outcome {
@@ -246,7 +256,8 @@ package final class KeysEndpoint {
             succeed(.ok, index: index, status.origin, body: scratch, on: exchange)
         case .listed(let file):
             metrics.end(timing)
-            exchange.startStream(.ok, .json, contentLength: file.size, fields: clusterID.keysFields(index: index, status.origin))
+            exchange.startStream(
+                .ok, .json, contentLength: file.size, fields: clusterID.keysFields(index: index, status.origin))
             if isHead { return exchange.endStream() }
             let source = CopySource(descriptor: file.descriptor, size: file.size)
             FileTransfer(source, on: exchange, hasWaiter: file.hasWaiter) { withExtendedLifetime(file) {} }.start()
@@ -258,8 +269,9 @@ package final class KeysEndpoint {
         }
     }
 
-    private func succeed(_ code: HTTPStatus, index: UInt64, _ origin: ResponseOrigin, body: ByteBuffer, on exchange: HTTPExchange)
-    {
+    private func succeed(
+        _ code: HTTPStatus, index: UInt64, _ origin: ResponseOrigin, body: ByteBuffer, on exchange: HTTPExchange
+    ) {
         exchange.respond(code, .json, body: body, fields: clusterID.keysFields(index: index, origin))
     }
 
@@ -301,7 +313,8 @@ package final class ClusterIDField {
     /// The fields of a successful response about keys.
     func keysFields(index: UInt64, _ origin: ResponseOrigin) -> HTTPFieldList {
         [
-            fields(for: origin.clusterID)[0], ("X-Etcd-Index", String(index)), ("X-Raft-Index", String(origin.commitIndex)),
+            fields(for: origin.clusterID)[0], ("X-Etcd-Index", String(index)),
+            ("X-Raft-Index", String(origin.commitIndex)),
             ("X-Raft-Term", String(origin.term)),
         ]
     }

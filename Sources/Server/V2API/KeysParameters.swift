@@ -1,8 +1,8 @@
 import APICommon
 import HTTPTransport
 
-/// The decoded but not yet validated parameters of a keys request. As in etcd, the first value of each name wins, and the body
-/// takes precedence over the query.
+/// The decoded but not yet validated parameters of a keys request. As in etcd, the first value of each name wins, and
+/// the body takes precedence over the query.
 struct KeysParameters {
     enum Name: Int {
         case previousIndex, waitIndex, recursive, sorted, wait, dir, quorum, stream, previousValue, noValueOnSuccess
@@ -48,7 +48,8 @@ struct KeysParameters {
         case 3: name.equals("ttl") ? .ttl : name.equals("dir") ? .dir : nil
         case 4: name.equals("wait") ? .wait : nil
         case 5: name.equals("value") ? .value : nil
-        case 6: name.equals("sorted") ? .sorted : name.equals("quorum") ? .quorum : name.equals("stream") ? .stream : nil
+        case 6:
+            name.equals("sorted") ? .sorted : name.equals("quorum") ? .quorum : name.equals("stream") ? .stream : nil
         case 7: name.equals("refresh") ? .refresh : nil
         case 9: nineByteName(name)
         case 16: name.equals("noValueOnSuccess") ? .noValueOnSuccess : nil

@@ -32,7 +32,9 @@ enum KeysQuery {
         let quorum = try flag(parameters[.quorum], "invalid value for \"quorum\"") ?? false
         let stream = try flag(parameters[.stream], "invalid value for \"stream\"") ?? false
         if wait, verb != .get { throw .field("\"wait\" can only be used with GET requests") }
-        if let given = parameters[.previousValue], given.isEmpty { throw .previousValue("\"prevValue\" cannot be empty") }
+        if let given = parameters[.previousValue], given.isEmpty {
+            throw .previousValue("\"prevValue\" cannot be empty")
+        }
         let onlyAction = try flag(parameters[.noValueOnSuccess], "invalid value for \"noValueOnSuccess\"") ?? false
         let ttl = try ttl(parameters[.ttl])
         let mustExist = try flag(parameters[.previousExists], "invalid value for prevExist")
@@ -72,7 +74,8 @@ enum KeysQuery {
         }
     }
 
-    /// The `recursive` flag as sent, even if the method ignores it. If it is set, permissions on single keys do not apply.
+    /// The `recursive` flag as sent, even if the method ignores it. If it is set, permissions on single keys do not
+    /// apply.
     static func isRecursive(_ parameters: KeysParameters) -> Bool {
         // `operation` has already reported an invalid value.
         (try? flag(parameters[.recursive], "")) ?? false

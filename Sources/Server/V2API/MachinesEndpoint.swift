@@ -30,8 +30,8 @@ package final class MachinesEndpoint {
         }
     }
 
-    /// Whether `path` is in etcd 0.4's `/_etcd/machines` directory, which is generated from the membership and not stored in the
-    /// tree.
+    /// Whether `path` is in etcd 0.4's `/_etcd/machines` directory, which is generated from the membership and not
+    /// stored in the tree.
     func owns(_ path: TreePath) -> Bool { path == Self.directory || path.isBelow(Self.directory) }
 
     /// - Parameter path: A path for which `owns` is true.

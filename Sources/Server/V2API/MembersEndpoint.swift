@@ -59,7 +59,9 @@ package final class MembersEndpoint {
         }
     }
 
-    private func change(_ request: HTTPRequest, _ name: [UInt8], _ clusterFields: HTTPFieldList, on exchange: HTTPExchange) {
+    private func change(
+        _ request: HTTPRequest, _ name: [UInt8], _ clusterFields: HTTPFieldList, on exchange: HTTPExchange
+    ) {
         do throws(RequestError) {
             guard let id = Self.id(name) else { throw .noSuchMember(name) }
             // Normalize the ID: the path may have had leading zeros.

@@ -61,7 +61,9 @@ package final class RequestMetrics {
 
     package init() {}
 
-    func begin(_ method: Method, _ path: TreePath, from request: HTTPRequest, as user: AuthName?, valueBytes: Int = 0) -> Timing {
+    func begin(_ method: Method, _ path: TreePath, from request: HTTPRequest, as user: AuthName?, valueBytes: Int = 0)
+        -> Timing
+    {
         byMethod[method.rawValue].received &+= 1
         return Timing(method: method, path: path, address: request.remoteAddress, user: user, valueBytes: valueBytes)
     }
@@ -86,9 +88,11 @@ package final class RequestMetrics {
         trace.add(replica.takeTiming())
         guard log.isSlow(trace, at: now) else { return }
         let report = RequestReport(
-            method: timing.method.name + " /v2/keys", trace, ready: now, address: timing.address, user: timing.user, log: log)
+            method: timing.method.name + " /v2/keys", trace, ready: now, address: timing.address, user: timing.user,
+            log: log)
         let size = timing.valueBytes > 0 ? " value_size:\(timing.valueBytes)" : ""
-        report.summary = RequestReport.Summary(request: "key:" + RequestText.quoted(timing.path.bytes) + size, responseBytes: -1)
+        report.summary = RequestReport.Summary(
+            request: "key:" + RequestText.quoted(timing.path.bytes) + size, responseBytes: -1)
         report.error = status.map { "HTTP \($0.code)" }
         report.finish()
     }

@@ -58,7 +58,9 @@ package final class StatsEndpoint {
             "compareAndDelete": statistics.compareAndDeletes,
         ]
         var body = ByteBuffer(string: "{")
-        for (name, counts) in actions { body.writeString("\"\(name)Success\":\(counts.success),\"\(name)Fail\":\(counts.fail),") }
+        for (name, counts) in actions {
+            body.writeString("\"\(name)Success\":\(counts.success),\"\(name)Fail\":\(counts.fail),")
+        }
         body.writeString("\"expireCount\":\(statistics.expires),\"watchers\":\(statistics.watchers)}")
         exchange.respond(.ok, .json, body: body)
     }

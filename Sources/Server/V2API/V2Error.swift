@@ -53,23 +53,27 @@ package struct V2Error: Error, Equatable {
     package init(_ reason: Unavailable) {
         let cause =
             switch reason {
-            case .diskFull: "etcdserver: no space left on the disk of this member; writes are rejected until space is freed"
+            case .diskFull:
+                "etcdserver: no space left on the disk of this member; writes are rejected until space is freed"
             case .filesLocked:
                 "etcdserver: another program has locked the files of this member; writes are rejected until the lock is released"
             case .filesRemoved:
                 "etcdserver: the files of this member were removed; writes are rejected because they would be lost"
-            case .timedOut, .timedOutLeaderLost, .timedOutConnectionLost, .noLeader, .stopped, .diskHangs, .lagging, .unheard,
+            case .timedOut, .timedOutLeaderLost, .timedOutConnectionLost, .noLeader, .stopped, .diskHangs, .lagging,
+                .unheard,
                 .overloaded, .exceedsBudget, .failed:
                 V3Error(reason).message
             case .servedByOthers: "etcdserver: this member is out of service; use another member"
-            case .corrupt: "etcdserver: corrupt cluster: the state of this member differs from the others'; use another member"
+            case .corrupt:
+                "etcdserver: corrupt cluster: the state of this member differs from the others'; use another member"
             }
         self.init(300, .internalServerError, "Raft Internal Error", cause: Array(cause.utf8))
     }
 
     /// The error for a write to `/_etcd/machines`, which is generated from the membership.
     static func keyword(_ path: TreePath, index: UInt64) -> V2Error {
-        V2Error(106, .badRequest, "The prefix of given key is a keyword in etcd", cause: path.displayBytes, index: index)
+        V2Error(
+            106, .badRequest, "The prefix of given key is a keyword in etcd", cause: path.displayBytes, index: index)
     }
 
     package static let unauthorized = V2Error(
@@ -94,7 +98,8 @@ package struct V2Error: Error, Equatable {
     /// The invalid field is the key. etcd has no such response: it closes the connection.
     static let pathTooLong = V2Error(
         209, .badRequest, "Invalid field",
-        cause: Array("key is longer than \(TreePath.maxBytes) bytes or deeper than \(TreePath.maxSegments) levels".utf8))
+        cause: Array("key is longer than \(TreePath.maxBytes) bytes or deeper than \(TreePath.maxSegments) levels".utf8)
+    )
 
     static func form(_ cause: [UInt8]) -> V2Error {
         V2Error(210, .badRequest, "Invalid POST form", cause: cause)

@@ -111,8 +111,8 @@ extension Event.Action {
 
 /// Encodes a directory listing incrementally, one node at a time.
 ///
-/// The open ancestor directories are kept on an explicit stack instead of by recursion, because clients control the depth of the
-/// tree.
+/// The open ancestor directories are kept on an explicit stack instead of by recursion, because clients control the
+/// depth of the tree.
 struct ListingWriter: ListingEncoding {
     /// The time that the remaining `ttl` is computed from.
     let now: V2Time
@@ -126,7 +126,7 @@ struct ListingWriter: ListingEncoding {
     init(now: V2Time, client: [UInt8] = []) {
         self.now = now
         self.client = client
-     }
+    }
 
     mutating func begin(_ directory: TreeNode?, at path: TreePath, into body: inout ByteBuffer) {
         self.directory = directory.map { ($0.created, $0.modified) }

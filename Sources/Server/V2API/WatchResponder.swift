@@ -8,8 +8,8 @@ import V2Store
 
 /// Streams one v2 watch to its connection: the headers immediately, then each event as a line in its own HTTP chunk.
 ///
-/// An event is encoded once for all its watchers, including the chunk framing. The transport bounds the data that a slow client
-/// leaves unread, and closes the connection beyond that.
+/// An event is encoded once for all its watchers, including the chunk framing. The transport bounds the data that a
+/// slow client leaves unread, and closes the connection beyond that.
 final class WatchResponder: WatchSink, GuardedCall {
     private let exchange: HTTPExchange
     private let replica: any ReplicaBackend
@@ -96,7 +96,9 @@ final class WatchResponder: WatchSink, GuardedCall {
         if endIfRevoked() || !exchange.isOpen { return }
         // An event from the history is this watcher's own copy. Without room, the watch reads it again later.
         func admits(_ bytes: Int) -> Bool {
-            guard bytes > MemoryAccount.smallResponseBytes, event.event.index <= startIndex ?? 0, let target else { return true }
+            guard bytes > MemoryAccount.smallResponseBytes, event.event.index <= startIndex ?? 0, let target else {
+                return true
+            }
             return exchange.account.reserve(.response, bytes) { [self] in
                 isUnchecked = true
                 start(target.path, recursive: target.isRecursive)
@@ -138,8 +140,8 @@ final class WatchResponder: WatchSink, GuardedCall {
     }
 }
 
-/// The read permission on which a v2 watch depends. It is rechecked whenever users or roles change, and the watch ends if it was
-/// revoked.
+/// The read permission on which a v2 watch depends. It is rechecked whenever users or roles change, and the watch ends
+/// if it was revoked.
 struct WatchPermission {
     /// Nil for a guest.
     let user: AuthName?

@@ -10,7 +10,8 @@ package enum CompactionRetention: Equatable, Sendable {
     case seconds(Int64)
 }
 
-/// Compacts the MVCC store periodically, as etcd does: only on the leader, and only once the history exceeds the retention.
+/// Compacts the MVCC store periodically, as etcd does: only on the leader, and only once the history exceeds the
+/// retention.
 package final class AutoCompaction {
     private let context: ServiceContext
     private let retention: CompactionRetention

@@ -11,7 +11,8 @@ package final class GRPCRouter: GRPCResponder {
     package weak var server: GRPCServer?
     /// Nil until the member is ready.
     private var services: V3Services?
-    /// Calls that arrived before the member was ready. The memory budget counts them. A call is removed when its client cancels it.
+    /// Calls that arrived before the member was ready. The memory budget counts them. A call is removed when its client
+    /// cancels it.
     private var queued = FairQueue<SocketAddress?, GRPCCall>()
     private var isRejecting = false
     /// The last method looked up, since consecutive calls usually use the same one.
@@ -116,7 +117,7 @@ package final class GRPCRouter: GRPCResponder {
         if token != client.token.text {
             client.token = (token, Array(token.utf8))
             client.user = nil
-         }
+        }
         return client
     }
 
@@ -138,7 +139,9 @@ package final class GRPCRouter: GRPCResponder {
 }
 
 extension GRPCCall {
-    fileprivate func reject(_ error: V3Error) { finish(GRPCStatus(code: Int(error.code.rawValue), message: error.message)) }
+    fileprivate func reject(_ error: V3Error) {
+        finish(GRPCStatus(code: Int(error.code.rawValue), message: error.message))
+    }
 }
 
 /// Sends the responses of a streaming call as gRPC messages.

@@ -1,5 +1,5 @@
-/// The requests that a member still serves after its state has diverged from the others', or while it is out of service: those
-/// that an operator needs for diagnosis.
+/// The requests that a member still serves after its state has diverged from the others', or while it is out of
+/// service: those that an operator needs for diagnosis.
 package enum QuarantinePolicy {
     package static let methods = [
         "/etcdserverpb.Maintenance/Status", "/etcdserverpb.Maintenance/Alarm", "/etcdserverpb.Cluster/MemberList",

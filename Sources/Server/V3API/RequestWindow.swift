@@ -3,8 +3,9 @@ import Background
 import HTTPTransport
 import NIOCore
 
-/// Bounds requests that the replica cannot withdraw, and that the memory budget therefore stops counting when their client leaves.
-/// Further ones wait here, where clients take turns and a cancelled call leaves. Confined to the event loop.
+/// Bounds requests that the replica cannot withdraw, and that the memory budget therefore stops counting when their
+/// client leaves. Further ones wait here, where clients take turns and a cancelled call leaves. Confined to the event
+/// loop.
 final class RequestWindow {
     private final class Place {
         let window: RequestWindow, bytes: Int
@@ -12,7 +13,7 @@ final class RequestWindow {
         init(_ window: RequestWindow, _ bytes: Int) {
             self.window = window
             self.bytes = bytes
-         }
+        }
         deinit { window.freeBytes += bytes }
     }
 

@@ -2,8 +2,8 @@ import APICommon
 import NIOCore
 import ReplicaRuntime
 
-/// Ends the streams that require a leader after none has been known for a while, as etcd does. A client of a partitioned member
-/// should switch to another member instead of waiting for events that cannot arrive.
+/// Ends the streams that require a leader after none has been known for a while, as etcd does. A client of a
+/// partitioned member should switch to another member instead of waiting for events that cannot arrive.
 final class RequireLeaderMonitor {
     private struct Stream {
         /// Becomes nil when the call ends.

@@ -27,7 +27,8 @@ package final class ServiceContext {
 
     /// - Parameter hasher: Shared by both APIs, so that only one password is hashed at a time.
     package init(
-        _ backend: any ReplicaBackend, settings: V3Settings, policy: AccessPolicy = AccessPolicy(), hasher: PasswordHasher,
+        _ backend: any ReplicaBackend, settings: V3Settings, policy: AccessPolicy = AccessPolicy(),
+        hasher: PasswordHasher,
         loop: any EventLoop
     ) {
         replica = backend
@@ -40,7 +41,8 @@ package final class ServiceContext {
         gate = AccessGate(backend, authorizer: authorizer, hasher: hasher)
         leaseAuthorizer = LeaseAuthorizer(backend)
         self.settings = settings
-        metrics = V3Metrics(slowRequests: SlowRequestLog(settings.slowRequests, shared: shared, write: settings.logSlowRequest))
+        metrics = V3Metrics(
+            slowRequests: SlowRequestLog(settings.slowRequests, shared: shared, write: settings.logSlowRequest))
         self.loop = loop
     }
 
@@ -80,7 +82,8 @@ package final class ServiceContext {
         _ operation: Operation, isSerializable: Bool, _ caller: Caller,
         _ completion: @escaping (MVCCResult<OperationResult>) -> Void
     ) {
-        kv.readAll(caller.makeCursor(operation), isSerializable: isSerializable, admit: caller.makeCursorAdmission()) { [self] in
+        kv.readAll(caller.makeCursor(operation), isSerializable: isSerializable, admit: caller.makeCursorAdmission()) {
+            [self] in
             withdraw($0, onCancelOf: caller)
         } completion: { [authorizer, replica] result in
             caller.trace.add(replica.takeTiming())
@@ -89,7 +92,8 @@ package final class ServiceContext {
         }
     }
 
-    /// Whether a request may be rejected because of stale permissions or alarms, and this member has a leader to catch up with.
+    /// Whether a request may be rejected because of stale permissions or alarms, and this member has a leader to catch
+    /// up with.
     var mayRejectOnStaleState: Bool {
         (gate.hasUsers || !cluster.alarms.isEmpty) && replica.status.leader != 0
     }
@@ -97,7 +101,8 @@ package final class ServiceContext {
     /// The alarms in the log, and CORRUPT for each quarantined member. Only the former restrict writes.
     package var reportedAlarms: [MemberAlarm] {
         let logged = cluster.alarms
-        return logged + replica.quarantinedMembers.map { MemberAlarm(member: $0, kind: .corrupt) }.filter { !logged.contains($0) }
+        return logged
+            + replica.quarantinedMembers.map { MemberAlarm(member: $0, kind: .corrupt) }.filter { !logged.contains($0) }
     }
 
     /// Checks the alarms and the quota before a write.
@@ -138,18 +143,22 @@ package struct V3Settings: Sendable {
     /// The maximum size of any received message.
     package var maxMessageBytes: Int { maxRequestBytes + 512 << 10 }
 
-    /// The limit on all lists of a transaction together, including nested ones. etcd limits only each of the three lists.
-    var maxTotalTxnOps: Int { min(max(Self.defaultTotalTxnOps, 3 * min(maxTxnOps, Self.highestTxnOps)), Self.highestTxnOps) }
+    /// The limit on all lists of a transaction together, including nested ones. etcd limits only each of the three
+    /// lists.
+    var maxTotalTxnOps: Int {
+        min(max(Self.defaultTotalTxnOps, 3 * min(maxTxnOps, Self.highestTxnOps)), Self.highestTxnOps)
+    }
 
-    /// The maximum size of a request in JSON. Base64 makes a message longer by a third, and field names and escapes add to that,
-    /// most of all for many small operations.
+    /// The maximum size of a request in JSON. Base64 makes a message longer by a third, and field names and escapes add
+    /// to that, most of all for many small operations.
     package var maxJSONBytes: Int { 2 * maxMessageBytes + 128 * (maxTotalTxnOps - Self.defaultTotalTxnOps) }
 
     /// The maximum number of brackets and commas of a request in JSON. The largest transaction fits.
     var maxJSONTokens: Int { 200_000 * maxTotalTxnOps / Self.defaultTotalTxnOps }
 
     private static let defaultTotalTxnOps = 16_384
-    /// The highest effective values of the two limits. Such a request still fits into a log entry that members can replicate.
+    /// The highest effective values of the two limits. Such a request still fits into a log entry that members can
+    /// replicate.
     package static let highestTxnOps = 500_000
     package static let highestRequestBytes = 200 << 20
 }

@@ -4,8 +4,8 @@ import NIOCore
 
 /// The response side of a streaming call, independent of the transport. Confined to the event loop.
 protocol ResponseStream: AnyObject {
-    /// False while the client is not reading (backpressure). Nothing is dropped; `RequestStream.responsesBecameWritable` signals
-    /// the end.
+    /// False while the client is not reading (backpressure). Nothing is dropped;
+    /// `RequestStream.responsesBecameWritable` signals the end.
     var isWritable: Bool { get }
     /// Queues an encoded message until the next `flush` or `finish`.
     func send(_ message: ByteBuffer)
@@ -16,8 +16,8 @@ protocol ResponseStream: AnyObject {
     var eventFormat: JSONTranscoder? { get }
     /// Like `send`, for a `WatchResponse` whose events other calls may be sending too.
     func send(_ message: ByteBuffer, events: [OutputPiece])
-    /// Stops the delivery of requests until a matching `resumeRequests`, so that a handler with many requests in progress slows
-    /// the client down instead of ending the call.
+    /// Stops the delivery of requests until a matching `resumeRequests`, so that a handler with many requests in
+    /// progress slows the client down instead of ending the call.
     func pauseRequests()
     /// Waiting requests are delivered in a later event-loop tick.
     func resumeRequests()
@@ -52,7 +52,8 @@ final class V3Method {
         case stream(Open)
 
         /// A unary handler that either throws or calls its completion.
-        static func throwing(_ serve: @escaping (ByteBuffer, Caller, @escaping UnaryCompletion) throws(V3Error) -> Void) -> Self
+        static func throwing(_ serve: @escaping (ByteBuffer, Caller, @escaping UnaryCompletion) throws(V3Error) -> Void)
+            -> Self
         {
             .unary { message, caller, completion in
                 do throws(V3Error) { try serve(message, caller, completion) } catch { completion(.failure(error)) }

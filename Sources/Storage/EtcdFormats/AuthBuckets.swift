@@ -11,7 +11,8 @@ enum AuthBuckets {
         let flag = try file.value(of: "authEnabled", in: "auth").map(Array.init) ?? [0]
         let revision: UInt64? = try file.value(of: "authRevision", in: "auth").map { $0.bigEndian(at: 0) } ?? 0
         guard flag == [0] || flag == [1], let revision, revision < UInt64(Int64.max) / 2 else {
-            throw .corrupted(file: file.path, location: "bucket auth", reason: "the switch or the revision is not valid")
+            throw .corrupted(
+                file: file.path, location: "bucket auth", reason: "the switch or the revision is not valid")
         }
         let users = try records(in: "authUsers", of: file) { (name, user: Etcdfiles_User) in
             V3User(
@@ -82,7 +83,9 @@ enum AuthBuckets {
 extension RangePermission {
     /// Returns nil for a permission that grants nothing in etcd. There, an empty key sorts after all others.
     init?(_ message: Authpb_Permission) {
-        guard !message.key.isEmpty, let kind = UInt8(exactly: message.permType.rawValue).flatMap(Kind.init) else { return nil }
+        guard !message.key.isEmpty, let kind = UInt8(exactly: message.permType.rawValue).flatMap(Kind.init) else {
+            return nil
+        }
         self.init(kind, KeyRange(key: Array(message.key), rangeEnd: Array(message.rangeEnd)))
     }
 }

@@ -2,8 +2,8 @@ import StorageFiles
 
 /// A reader for bbolt, the database format of etcd's v3 store: buckets of key-value pairs in B+ trees.
 ///
-/// bbolt has no page checksums, so page contents are untrusted. Every offset is bounds-checked. A tree that has more pages than
-/// the file, or is deeper than any real tree, is reported as corrupt.
+/// bbolt has no page checksums, so page contents are untrusted. Every offset is bounds-checked. A tree that has more
+/// pages than the file, or is deeper than any real tree, is reported as corrupt.
 package final class BoltFile {
     private let file: InputFile
     private let pageBytes: Int
@@ -28,18 +28,21 @@ package final class BoltFile {
 
     /// Opens the file. Throws if a running etcd holds its lock.
     ///
-    /// - Parameter locks: If false, etcd may be running, and what was read is valid only if `isCurrent` holds afterwards.
+    /// - Parameter locks: If false, etcd may be running, and what was read is valid only if `isCurrent` holds
+    ///   afterwards.
     package init(_ path: String, locks: Bool = true) throws(StorageError) {
         file = try InputFile(path)
         guard !locks || file.lock() else {
-            throw .rejected("etcd is running on \(path); stop it first, or take a snapshot with `etcdctl snapshot save`")
+            throw .rejected(
+                "etcd is running on \(path); stop it first, or take a snapshot with `etcdctl snapshot save`")
         }
-        // bbolt writes two meta pages alternately, so a torn write corrupts only one. The offset of the second depends on the
-        // page size.
+        // bbolt writes two meta pages alternately, so a torn write corrupts only one. The offset of the second depends
+        // on the page size.
         let offsets = [0] + (9...16).map { 1 << $0 }
         var metas: [Meta] = []
         for offset in offsets where offset + Meta.bytes <= file.bytes {
-            guard let meta = Meta(try file.read(at: offset, count: Meta.bytes)[...]), offset == 0 || offset == meta.pageBytes
+            guard let meta = Meta(try file.read(at: offset, count: Meta.bytes)[...]),
+                offset == 0 || offset == meta.pageBytes
             else { continue }
             metas.append(meta)
         }
@@ -54,7 +57,8 @@ package final class BoltFile {
 
     /// Whether nothing was committed since the file was opened. bbolt never overwrites a page of its latest commit.
     var isCurrent: Bool {
-        (try? BoltFile(path, locks: false)).map { $0.transaction == transaction && $0.file.bytes == file.bytes } ?? false
+        (try? BoltFile(path, locks: false)).map { $0.transaction == transaction && $0.file.bytes == file.bytes }
+            ?? false
     }
 
     private struct Meta {
@@ -89,7 +93,9 @@ package final class BoltFile {
     func buckets() throws(StorageError) -> [String] {
         var pairs = Cursor(file: self, try page(root))
         var names: [String] = []
-        while let pair = try pairs.next() { if pair.isBucket { names.append(String(decoding: pair.key, as: UTF8.self)) } }
+        while let pair = try pairs.next() {
+            if pair.isBucket { names.append(String(decoding: pair.key, as: UTF8.self)) }
+        }
         return names
     }
 
@@ -98,8 +104,8 @@ package final class BoltFile {
         var buckets = Cursor(file: self, try page(root))
         while let pair = try buckets.next() {
             guard pair.isBucket, pair.key.elementsEqual(bucket.utf8) else { continue }
-            // The value is the root page and a sequence number that etcd does not use. A small bucket has root 0 and follows
-            // inline.
+            // The value is the root page and a sequence number that etcd does not use. A small bucket has root 0 and
+            // follows inline.
             guard let root: UInt64 = pair.value.littleEndian(at: 0) else {
                 throw corruption("bucket \(bucket)", "the root page number is missing")
             }
@@ -150,16 +156,18 @@ package final class BoltFile {
             guard let flags: UInt16 = bytes.littleEndian(at: 8), let count: UInt16 = bytes.littleEndian(at: 10),
                 let type = PageType(rawValue: flags)
             else {
-                throw file.corruption("page \(bytes.littleEndian(at: 0, as: UInt64.self) ?? 0)", "not a branch or leaf page")
+                throw file.corruption(
+                    "page \(bytes.littleEndian(at: 0, as: UInt64.self) ?? 0)", "not a branch or leaf page")
             }
             self.bytes = bytes
             isLeaf = type == .leaf
             self.count = Int(count)
         }
 
-        /// Returns an element's key or value. `start` is relative to the 16-byte element. Returns nil if the range is out of
-        /// bounds.
-        func slice(_ element: Int, _ start: UInt32?, _ length: UInt32?, after skipped: UInt32 = 0) -> ArraySlice<UInt8>? {
+        /// Returns an element's key or value. `start` is relative to the 16-byte element. Returns nil if the range is
+        /// out of bounds.
+        func slice(_ element: Int, _ start: UInt32?, _ length: UInt32?, after skipped: UInt32 = 0) -> ArraySlice<UInt8>?
+        {
             guard let start, let length else { return nil }
             let begin = 16 + element * 16 + Int(start) + Int(skipped)
             guard begin + Int(length) <= bytes.count else { return nil }
@@ -215,7 +223,8 @@ package final class BoltFile {
                     let flags = page.word(element, 0)
                     let keyBytes = page.word(element, 2)
                     guard let key = page.slice(element, page.word(element, 1), keyBytes),
-                        let value = page.slice(element, page.word(element, 1), page.word(element, 3), after: keyBytes ?? 0)
+                        let value = page.slice(
+                            element, page.word(element, 1), page.word(element, 3), after: keyBytes ?? 0)
                     else { throw file.corruption("a leaf element", "it lies outside its page") }
                     return Pair(key: key, value: value, isBucket: flags == 1)
                 }

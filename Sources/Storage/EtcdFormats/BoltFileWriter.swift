@@ -1,7 +1,7 @@
 /// Writes a bbolt file sequentially, one bucket after another, from pairs supplied in key order.
 ///
-/// Each page is emitted as soon as it is full. Only its first key stays in memory, until the branch pages are built at the end of
-/// the bucket.
+/// Each page is emitted as soon as it is full. Only its first key stays in memory, until the branch pages are built at
+/// the end of the bucket.
 struct BoltFileWriter {
     fileprivate static let pageBytes = 4096
     /// Two meta pages and an empty freelist page.
@@ -53,7 +53,8 @@ struct BoltFileWriter {
                 let childFits =
                     branch.count < 2 || position == level.count - 1
                     || branch.fits(for: child.firstKey.count)
-                        && (position != level.count - 2 || branch.fits(forBoth: child.firstKey, level[position + 1].firstKey))
+                        && (position != level.count - 2
+                            || branch.fits(forBoth: child.firstKey, level[position + 1].firstKey))
                 if !childFits {
                     children.append(write(branch, .branch))
                     branch = Node()
@@ -74,8 +75,8 @@ struct BoltFileWriter {
         for number in UInt64(0)...1 {
             var meta: [UInt8] = []
             for word in [BoltFile.magic, BoltFile.version, UInt32(Self.pageBytes), 0] { meta += word.littleEndianBytes }
-            // The root bucket's page and sequence number, the freelist page, the page count, and the transaction ID that
-            // identifies the newer meta page.
+            // The root bucket's page and sequence number, the freelist page, the page count, and the transaction ID
+            // that identifies the newer meta page.
             for word in [root, 0, 2, nextPage, number] { meta += word.littleEndianBytes }
             meta += BoltFile.checksum(of: meta[...]).littleEndianBytes
             head += Self.page(number, .meta, count: 0, meta)
@@ -148,7 +149,8 @@ private struct Node {
 
     private mutating func add(_ key: [UInt8], prefix: [UInt8], suffix: [UInt8]) {
         if isEmpty { firstKey = key }
-        elements.append(Element(prefix: prefix, suffix: UInt32(key.count).littleEndianBytes + suffix, start: data.count))
+        elements.append(
+            Element(prefix: prefix, suffix: UInt32(key.count).littleEndianBytes + suffix, start: data.count))
         data += key
     }
 

@@ -5,13 +5,13 @@ import MVCC
 import StorageFiles
 import V2Store
 
-/// An entry of etcd's Raft log, translated into etclite commands. etcd validated the request before logging it, so it is not
-/// validated again.
+/// An entry of etcd's Raft log, translated into etclite commands. etcd validated the request before logging it, so it
+/// is not validated again.
 package enum EntryEffect: Equatable {
     /// A command for the v2 keys. The time is used for expiry, in nanoseconds since the Unix epoch.
     case v2(Command, at: Int64)
-    /// Commands for etcd's internal v2 keys: members and cluster version under `/0`, users and roles under `/2`. Each successful
-    /// command also consumes a v2 index.
+    /// Commands for etcd's internal v2 keys: members and cluster version under `/0`, users and roles under `/2`. Each
+    /// successful command also consumes a v2 index.
     case v2System([Command])
     /// A membership change, which etcd validates only when it applies it.
     case membership(MemberChange)
@@ -27,8 +27,8 @@ package enum EntryEffect: Equatable {
             self = .membership(MemberChange(try decode(entry.data, of: path)))
             return
         }
-        // A v2 request is usually stored without the `InternalRaftRequest` wrapper. Other entries do not decode to a known
-        // method.
+        // A v2 request is usually stored without the `InternalRaftRequest` wrapper. Other entries do not decode to a
+        // known method.
         if let request = try? Etcdfiles_Request(serializedBytes: entry.data), Self.methods.contains(request.method) {
             self = Self.effect(of: request)
             return
@@ -104,7 +104,8 @@ package enum EntryEffect: Equatable {
         if request.hasTxn { return .operation(.txn(txn(request.txn))) }
         if request.hasCompaction { return .compact(revision: request.compaction.revision) }
         if request.hasLeaseGrant {
-            // The log has the TTL as the client sent it. etcd rejects a TTL that is too long, and raises one that is too short.
+            // The log has the TTL as the client sent it. etcd rejects a TTL that is too long, and raises one that is
+            // too short.
             let seconds = request.leaseGrant.ttl
             return seconds > 9_000_000_000 ? nil : .grant(lease: request.leaseGrant.id, seconds: max(seconds, 1))
         }
@@ -132,7 +133,8 @@ package enum EntryEffect: Equatable {
             failure: message.failure.compactMap(operation))
     }
 
-    /// A range changes nothing, but its transaction fails without the permission for it, or if its revision is not available.
+    /// A range changes nothing, but its transaction fails without the permission for it, or if its revision is not
+    /// available.
     private static func range(_ message: Etcdserverpb_RangeRequest) -> RangeRequest {
         var request = RangeRequest(KeyRange(key: Array(message.key), rangeEnd: Array(message.rangeEnd)))
         request.revision = message.revision

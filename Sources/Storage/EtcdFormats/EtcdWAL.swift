@@ -6,8 +6,8 @@ import StorageFiles
 package struct EtcdWAL {
     package private(set) var node: UInt64 = 0
     package private(set) var cluster: UInt64 = 0
-    /// The commit index of the last hard state. It is a lower bound, because etcd does not fsync when only the commit index
-    /// changes.
+    /// The commit index of the last hard state. It is a lower bound, because etcd does not fsync when only the commit
+    /// index changes.
     package private(set) var commit: UInt64 = 0
     /// The term of the last hard state.
     package private(set) var term: UInt64 = 0
@@ -35,7 +35,8 @@ package struct EtcdWAL {
             while let record = records.next() { try handleRecord(record, after: index, file.path) }
             // The last record may be torn. It was then never acknowledged, so ignoring it is safe.
             guard records.isIntact || name == names.last && records.isTorn else {
-                throw .corrupted(file: file.path, location: "offset \(records.offset)", reason: "record checksum mismatch")
+                throw .corrupted(
+                    file: file.path, location: "offset \(records.offset)", reason: "record checksum mismatch")
             }
             checksum = records.checksum
         }
@@ -47,7 +48,9 @@ package struct EtcdWAL {
     }
 
     /// Returns the index and term of the entry at a zero-based offset.
-    package func position(of offset: Int) -> (index: UInt64, term: UInt64) { (entries[offset].index, entries[offset].term) }
+    package func position(of offset: Int) -> (index: UInt64, term: UInt64) {
+        (entries[offset].index, entries[offset].term)
+    }
 
     package var count: Int { entries.count }
 
@@ -62,7 +65,9 @@ package struct EtcdWAL {
         return LoggedRequester(request.header)
     }
 
-    private mutating func handleRecord(_ record: Etcdfiles_Record, after index: UInt64, _ path: String) throws(StorageError) {
+    private mutating func handleRecord(_ record: Etcdfiles_Record, after index: UInt64, _ path: String)
+        throws(StorageError)
+    {
         switch record.type {
         case .metadata:
             guard let metadata = try? Etcdfiles_Metadata(serializedBytes: record.data) else { return }
@@ -73,7 +78,8 @@ package struct EtcdWAL {
                 throw .corrupted(file: path, location: "an entry", reason: "it cannot be decoded")
             }
             lastIndex = entry.index
-            // An entry replaces all earlier records at or after its index, even if the snapshot includes the entry itself.
+            // An entry replaces all earlier records at or after its index, even if the snapshot includes the entry
+            // itself.
             guard entry.index > index else { return entries.removeAll() }
             let offset = entry.index - index - 1
             guard offset <= UInt64(entries.count) else {
@@ -94,7 +100,8 @@ package struct EtcdWAL {
             guard let mark = try? Etcdfiles_SnapshotMark(serializedBytes: record.data) else { return }
             // Without preceding entries, the snapshot came from the leader.
             lastIndex = max(lastIndex, mark.index)
-            // Terms never decrease within a log, so entries of an older term belong to a log that the snapshot replaced.
+            // Terms never decrease within a log, so entries of an older term belong to a log that the snapshot
+            // replaced.
             if mark.index == index, let first = entries.first, first.term < mark.term { entries.removeAll() }
         default: break
         }
@@ -129,7 +136,7 @@ package struct EtcdWAL {
         init(bytes: [UInt8], checksum: UInt32?) {
             self.bytes = bytes
             self.checksum = checksum
-         }
+        }
 
         mutating func next() -> Etcdfiles_Record? {
             // etcd preallocates the file, so a zero length marks the end.
@@ -139,7 +146,8 @@ package struct EtcdWAL {
             isIntact = false
             self.length = Int(clamping: length + padding)
             guard length + padding <= UInt64(bytes.count - offset - 8),
-                let record = try? Etcdfiles_Record(serializedBytes: Array(bytes[(offset + 8)..<(offset + 8 + Int(length))]))
+                let record = try? Etcdfiles_Record(
+                    serializedBytes: Array(bytes[(offset + 8)..<(offset + 8 + Int(length))]))
             else { return nil }
             if record.type == .crc {
                 guard checksum == nil || checksum == record.crc else { return nil }

@@ -26,7 +26,8 @@ final class InputFile {
     /// Returns the sorted names of the files in `directory` that have the suffix.
     static func names(in directory: String, endingIn suffix: String) throws(StorageError) -> [String] {
         do {
-            return try FileManager.default.contentsOfDirectory(atPath: directory).filter { $0.hasSuffix(suffix) }.sorted()
+            return try FileManager.default.contentsOfDirectory(atPath: directory).filter { $0.hasSuffix(suffix) }
+                .sorted()
         } catch {
             let reason = access(directory, R_OK | X_OK) == 0 ? "it is not a directory" : FileOperations.errorText(errno)
             throw .failed("cannot read \(directory): \(reason)")
@@ -38,13 +39,15 @@ final class InputFile {
 
     func read(at offset: Int, count: Int) throws(StorageError) -> [UInt8] {
         guard offset >= 0, count >= 0, offset <= bytes, count <= bytes - offset else {
-            throw .corrupted(file: path, location: "offset \(offset)", reason: "unexpected end of file after \(bytes) bytes")
+            throw .corrupted(
+                file: path, location: "offset \(offset)", reason: "unexpected end of file after \(bytes) bytes")
         }
         var filled = 0
         var code = Int32(0)
         let read = [UInt8](unsafeUninitializedCapacity: count) { buffer, initialised in
             while filled < count {
-                let bytesRead = pread(descriptor, buffer.baseAddress.map { $0 + filled }, count - filled, off_t(offset + filled))
+                let bytesRead = pread(
+                    descriptor, buffer.baseAddress.map { $0 + filled }, count - filled, off_t(offset + filled))
                 if bytesRead > 0 {
                     filled += bytesRead
                 } else if bytesRead == 0 || errno != EINTR {

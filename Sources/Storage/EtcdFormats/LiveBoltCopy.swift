@@ -2,9 +2,9 @@ import StorageFiles
 
 /// Copies the database of a running etcd without a lock.
 ///
-/// bbolt reuses a page two commits after it was replaced, so a plain copy of a busy file is corrupt. This reads a few pairs at a
-/// time, and reads them again if etcd committed meanwhile. Every pair is thus intact, but they come from different moments: the
-/// copy serves a rehearsal, and is no backup.
+/// bbolt reuses a page two commits after it was replaced, so a plain copy of a busy file is corrupt. This reads a few
+/// pairs at a time, and reads them again if etcd committed meanwhile. Every pair is thus intact, but they come from
+/// different moments: the copy serves a rehearsal, and is no backup.
 package struct LiveBoltCopy {
     private let path: String
     private var writer = BoltFileWriter()
@@ -23,7 +23,8 @@ package struct LiveBoltCopy {
     /// Returns the bytes to append to the copy next; nil once all buckets are copied.
     package mutating func next() throws(StorageError) -> [UInt8]? {
         guard let bucket = buckets.first else { return nil }
-        let (pairs, isLast) = try Self.read(path) { [lastKey] file, attempt throws(StorageError) -> ([BoltFile.Pair], Bool) in
+        let (pairs, isLast) = try Self.read(path) {
+            [lastKey] file, attempt throws(StorageError) -> ([BoltFile.Pair], Bool) in
             var cursor = try file.pairs(in: bucket)
             var pairs = [BoltFile.Pair]()
             if let lastKey { try cursor.skip(through: lastKey) }

@@ -35,14 +35,16 @@ package struct LoggedAuthChange: Equatable {
             guard let grant = RangePermission(role.perm), !grant.range.isEmpty else { return nil }
             change = .grantRange(grant, to: Array(role.name))
         case .authRoleRevokePermission(let role)?:
-            change = .revokeRange(KeyRange(key: Array(role.key), rangeEnd: Array(role.rangeEnd)), from: Array(role.name))
+            change = .revokeRange(
+                KeyRange(key: Array(role.key), rangeEnd: Array(role.rangeEnd)), from: Array(role.name))
         }
     }
 
-    /// Returns the command, after hashing its password if etcd logged it in plain text. A password that bcrypt cannot represent
-    /// gets the empty hash, which matches nothing.
+    /// Returns the command, after hashing its password if etcd logged it in plain text. A password that bcrypt cannot
+    /// represent gets the empty hash, which matches nothing.
     ///
-    /// - Parameter seed: Identifies the entry. It determines the salt, so that every import of a directory gives the same state.
+    /// - Parameter seed: Identifies the entry. It determines the salt, so that every import of a directory gives the
+    ///   same state.
     package func command(seed: String) -> V3AuthCommand {
         guard let plainPassword else { return change }
         let salt = Array(Array(SHA256.hash(data: Array(seed.utf8))).prefix(BcryptHash.saltBytes))

@@ -87,7 +87,8 @@ package struct MVCCDatabase {
                 revision = max(revision, changeKey.revision)
             }
             guard 0...Int64.max / 2 ~= revision, compacted >= 0 else {
-                throw .corrupted(file: file.path, location: "bucket key", reason: "revision \(revision) is out of range")
+                throw .corrupted(
+                    file: file.path, location: "bucket key", reason: "revision \(revision) is out of range")
             }
             changes = try ChangeIterator(file)
         }
@@ -122,13 +123,15 @@ package struct MVCCDatabase {
         init(_ file: BoltFile) throws(StorageError) {
             path = file.path
             pairs = try file.pairs(in: "key")
-         }
+        }
 
         mutating func next() throws(StorageError) -> (ChangeKey, Mvccpb_KeyValue)? {
             guard let pair = try pairs.next() else { return nil }
-            guard let revision: Int64 = pair.key.bigEndian(at: 0), let subRevision: Int64 = pair.key.bigEndian(at: 9) else {
+            guard let revision: Int64 = pair.key.bigEndian(at: 0), let subRevision: Int64 = pair.key.bigEndian(at: 9)
+            else {
                 throw .corrupted(
-                    file: path, location: "bucket key", reason: "a key of \(pair.key.count) bytes is not a valid revision")
+                    file: path, location: "bucket key",
+                    reason: "a key of \(pair.key.count) bytes is not a valid revision")
             }
             // `etcdutl snapshot restore --bump-revision` writes an empty value, which only advances the revision.
             let isDeletion = pair.key.count > 17 || pair.value.isEmpty
@@ -136,7 +139,8 @@ package struct MVCCDatabase {
             let numbers = [change.createRevision, change.modRevision, change.version]
             guard isDeletion || numbers.allSatisfy({ 1...Int64.max / 2 ~= $0 }) else {
                 throw .corrupted(
-                    file: path, location: "bucket key, revision \(revision)", reason: "a revision or version is out of range")
+                    file: path, location: "bucket key, revision \(revision)",
+                    reason: "a revision or version is out of range")
             }
             return (ChangeKey(revision: revision, subRevision: subRevision, isDeletion: isDeletion), change)
         }

@@ -1,7 +1,9 @@
 import StorageFiles
 import SwiftProtobuf
 
-func decode<Message: SwiftProtobuf.Message>(_ bytes: some Sequence<UInt8>, of path: String) throws(StorageError) -> Message {
+func decode<Message: SwiftProtobuf.Message>(_ bytes: some Sequence<UInt8>, of path: String) throws(StorageError)
+    -> Message
+{
     do { return try Message(serializedBytes: Array(bytes)) } catch {
         throw .corrupted(file: path, location: Message.protoMessageName, reason: "it cannot be decoded")
     }

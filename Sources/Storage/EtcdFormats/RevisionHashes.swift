@@ -2,8 +2,8 @@ import EtcdProto
 import StorageFiles
 import V2Store
 
-/// Hashes of an etcd database at each of its revisions. Unlike etcd's HashKV, they can be compared between members that have
-/// compacted to different revisions.
+/// Hashes of an etcd database at each of its revisions. Unlike etcd's HashKV, they can be compared between members that
+/// have compacted to different revisions.
 package struct RevisionHashes {
     package struct Sums: Codable, Equatable, Sendable {
         /// Covers the keys that exist at the revision.
@@ -14,7 +14,7 @@ package struct RevisionHashes {
         package init(keys: UInt64 = 0, changes: UInt64 = 0) {
             self.keys = keys
             self.changes = changes
-         }
+        }
     }
 
     package private(set) var compacted: Int64 = 0
@@ -34,7 +34,8 @@ package struct RevisionHashes {
             let key = Array(change.key)
             var hash = StateHash()
             hash.add(
-                key: key, created: change.createRevision, modified: position.isDeletion ? position.revision : change.modRevision,
+                key: key, created: change.createRevision,
+                modified: position.isDeletion ? position.revision : change.modRevision,
                 version: change.version, lease: change.lease, valueSum: StateHash.sum(of: Array(change.value)))
             let current = position.isDeletion ? 0 : hash.low
             sums.keys &+= current &- (live.updateValue(current, forKey: StateHash.sum(of: key)) ?? 0)

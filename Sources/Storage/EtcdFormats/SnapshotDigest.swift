@@ -2,7 +2,8 @@ import Crypto
 import GoCompat
 import StorageFiles
 
-/// The SHA-256 trailer of an etcd snapshot. A downloaded snapshot has one; a database copied from a data directory does not.
+/// The SHA-256 trailer of an etcd snapshot. A downloaded snapshot has one; a database copied from a data directory does
+/// not.
 package enum SnapshotDigest {
     package static func verify(_ path: String) throws(StorageError) {
         let file = try InputFile(path)

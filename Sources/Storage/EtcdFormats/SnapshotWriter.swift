@@ -4,10 +4,11 @@ import FoundationEssentials
 import MVCC
 import StorageFiles
 
-/// Writes the MVCC store, with its history, leases, users and roles, as a snapshot that etcd's tools can read and restore.
+/// Writes the MVCC store, with its history, leases, users and roles, as a snapshot that etcd's tools can read and
+/// restore.
 ///
-/// The snapshot has no alarms and no members; a restore creates the members. It has no storage version either, because etcd
-/// rejects a version above its own.
+/// The snapshot has no alarms and no members; a restore creates the members. It has no storage version either, because
+/// etcd rejects a version above its own.
 package struct SnapshotWriter {
     private var file = BoltFileWriter()
     private var revision: Int64 = 0
@@ -41,7 +42,8 @@ package struct SnapshotWriter {
         return file.outputBytes > Self.chunkBytes ? file.takeOutput() : []
     }
 
-    /// - Parameter compacted: The compaction revision, before which reads are rejected; 0 if the store was never compacted.
+    /// - Parameter compacted: The compaction revision, before which reads are rejected; 0 if the store was never
+    ///   compacted.
     /// - Returns: The bytes to append to the file, and the bytes that then overwrite its start.
     package mutating func finish(leases: [(id: Int64, seconds: Int64)], compacted: Int64) throws(StorageError) -> (
         end: [UInt8], beginning: [UInt8]

@@ -4,8 +4,8 @@ import GoCompat
 import StorageFiles
 import V2Store
 
-/// The tree of etcd's v2 store, parsed from a snapshot. The format is Go's JSON encoding of the store's types, unchanged since
-/// etcd 0.4.
+/// The tree of etcd's v2 store, parsed from a snapshot. The format is Go's JSON encoding of the store's types,
+/// unchanged since etcd 0.4.
 package struct V2StoreSnapshot: Sendable {
     /// All nodes except the root, in post-order.
     package private(set) var nodes: [(path: TreePath, node: TreeNode)] = []
@@ -29,9 +29,12 @@ package struct V2StoreSnapshot: Sendable {
                 }
             }
             // The index must leave headroom for further writes.
-            if !hasRoot || index > UInt64(Int64.max) / 2 { throw JSONValue.Malformed(message: "no root or no valid index") }
+            if !hasRoot || index > UInt64(Int64.max) / 2 {
+                throw JSONValue.Malformed(message: "no root or no valid index")
+            }
         } catch {
-            throw .corrupted(file: "the v2 store", location: "offset \(error.offset)", reason: "invalid JSON for a v2 store")
+            throw .corrupted(
+                file: "the v2 store", location: "offset \(error.offset)", reason: "invalid JSON for a v2 store")
         }
     }
 
@@ -72,7 +75,8 @@ package struct V2StoreSnapshot: Sendable {
             case "Value": open.node.value = try reader.string()
             // Go's zero time means no expiry. It is out of range, and so becomes nil like an invalid time.
             case "ExpireTime":
-                open.node.expiration = RFC3339.nanoseconds(parsing: String(decoding: try reader.string(), as: UTF8.self))
+                open.node.expiration = RFC3339.nanoseconds(
+                    parsing: String(decoding: try reader.string(), as: UTF8.self))
             case "Children" where reader.consume("{"):
                 open.node.isDirectory = true
                 open.isInChildren = true
@@ -100,7 +104,9 @@ package struct LatestSnapshot {
             guard let outer = try? Etcdfiles_SnapshotFile(serializedBytes: bytes), !outer.data.isEmpty else { continue }
             var sum = CRC32C()
             outer.data.withUnsafeBytes { sum.update($0) }
-            guard sum.value == outer.crc, let snapshot = try? Etcdfiles_Snapshot(serializedBytes: outer.data) else { continue }
+            guard sum.value == outer.crc, let snapshot = try? Etcdfiles_Snapshot(serializedBytes: outer.data) else {
+                continue
+            }
             // An etcd without a v2 store writes only the position.
             do { store = snapshot.data.isEmpty ? nil : try V2StoreSnapshot(Array(snapshot.data)) } catch {
                 guard case .corrupted(_, let location, let reason) = error else { throw error }

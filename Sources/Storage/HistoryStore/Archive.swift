@@ -6,7 +6,8 @@ import StorageFiles
 package struct Archive: Sendable {
     package let path: String
     /// The directories of the timelines, and the pattern `PATH/TIMELINE.*` for each timeline whose files are
-    /// in `path` itself; never empty. A timeline counts even if nothing of it is readable, because it may be the newest.
+    /// in `path` itself; never empty. A timeline counts even if nothing of it is readable, because it may be the
+    /// newest.
     package let directories: [String]
     package let source: ArchiveSource
 

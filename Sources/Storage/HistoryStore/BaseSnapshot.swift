@@ -13,7 +13,8 @@ package struct BaseSnapshot: Equatable, Sendable {
     /// Opens an untrusted file.
     package init(_ file: HistoryFile, in directory: String, source: ArchiveSource? = nil) throws(StorageError) {
         let path = directory + "/" + file.name
-        let (manifest, state, number) = try (source ?? ArchiveSource()).read(file, in: directory, BackupFile.readMetadata)
+        let (manifest, state, number) = try (source ?? ArchiveSource()).read(
+            file, in: directory, BackupFile.readMetadata)
         guard state.applied.index.value == file.start, manifest.member == file.member else {
             throw .corrupted(
                 file: path, location: "its name",
@@ -33,5 +34,7 @@ package struct BaseSnapshot: Equatable, Sendable {
         try (source ?? ArchiveSource()).read(file, in: FileOperations.directoryOf(path), body)
     }
 
-    package func verify() throws(StorageError) { _ = try read { (path) throws(StorageError) in try BackupFile.verify(path) } }
+    package func verify() throws(StorageError) {
+        _ = try read { (path) throws(StorageError) in try BackupFile.verify(path) }
+    }
 }

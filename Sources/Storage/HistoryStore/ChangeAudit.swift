@@ -4,8 +4,8 @@ import StorageFiles
 
 /// Checks the `changes` tables of segments, which `history`, `diff` and `revert` read but a replay does not.
 ///
-/// The replay records each flush again with the server's writer, and every segment with those entries must show the same changes.
-/// Confined to one thread.
+/// The replay records each flush again with the server's writer, and every segment with those entries must show the
+/// same changes. Confined to one thread.
 package final class ChangeAudit {
     let recorder: HistoryWriter
     /// At most one for each segment.

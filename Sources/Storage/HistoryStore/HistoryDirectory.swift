@@ -7,8 +7,9 @@ import StorageFiles
 
 /// The segments and base snapshots of `member/history`, or of a part of an `ArchivedTimeline`, as listed at one moment.
 ///
-/// The directory is never modified, and a server may be writing to it. A file that cannot be read is listed as such, because others
-/// may cover for it. A file of another history is an error, because nothing tells which of the two is meant. Confined to one thread.
+/// The directory is never modified, and a server may be writing to it. A file that cannot be read is listed as such,
+/// because others may cover for it. A file of another history is an error, because nothing tells which of the two is
+/// meant. Confined to one thread.
 package final class HistoryDirectory: HistoryExtent {
     package struct UnreadableFile: Sendable {
         package let file: HistoryFile
@@ -35,12 +36,16 @@ package final class HistoryDirectory: HistoryExtent {
     package let history: RecordedHistory
 
     /// Joins files of an archive, which must all belong to one timeline.
-    convenience init(archived path: String, segments: [SegmentCatalog.Item], bases: [BaseSnapshot], unreadable: [UnreadableFile])
+    convenience init(
+        archived path: String, segments: [SegmentCatalog.Item], bases: [BaseSnapshot], unreadable: [UnreadableFile]
+    )
         throws(StorageError)
     {
         let listing = Listing(path, segments: segments, bases: bases, unreadable: unreadable)
         let found = listing.timelines.map(\.timeline)
-        if let expected = Archive.timeline(of: path) ?? found.first(where: { $0.number != Timeline.unassigned }) ?? found.first {
+        if let expected = Archive.timeline(of: path) ?? found.first(where: { $0.number != Timeline.unassigned })
+            ?? found.first
+        {
             try listing.requireAll(belongTo: "timeline \(expected)") {
                 $0.cluster == expected.cluster && [expected.number, Timeline.unassigned].contains($0.number)
             }
@@ -55,7 +60,8 @@ package final class HistoryDirectory: HistoryExtent {
     ///   - current: The state in `tree.db`; see `RecordedHistory.init`.
     ///   - catalog: A catalog of the same history, which selects the files and may know their headers already.
     package convenience init(
-        of directory: DataDirectory, cluster: ClusterID?, current: HistoryPosition? = nil, catalog: SegmentCatalog? = nil
+        of directory: DataDirectory, cluster: ClusterID?, current: HistoryPosition? = nil,
+        catalog: SegmentCatalog? = nil
     ) throws(StorageError) {
         let listing = try Listing(catalog ?? SegmentCatalog(directory: directory.history))
         if let cluster = cluster ?? listing.timelines.first?.timeline.cluster {
@@ -80,11 +86,14 @@ package final class HistoryDirectory: HistoryExtent {
     package var restorable: [RetainedWindow] {
         windows.compactMap { window in
             if window.start == StateMark.origin.position { return window }
-            return bases.first { window.contains($0.mark.index) }.map { RetainedWindow(start: $0.mark.position, end: window.end) }
+            return bases.first { window.contains($0.mark.index) }.map {
+                RetainedWindow(start: $0.mark.position, end: window.end)
+            }
         }
     }
 
-    /// Puts the readable files into a new directory, durably. Closed files never change, so they are linked where that is possible.
+    /// Puts the readable files into a new directory, durably. Closed files never change, so they are linked where that
+    /// is possible.
     package func copy(to directory: String) throws(StorageError) {
         let files = segments.map { ($0.path, $0.header.file) } + bases.map { ($0.path, $0.file) }
         guard !files.isEmpty else { return }
@@ -113,14 +122,19 @@ private struct Listing {
         var unreadable = [HistoryDirectory.UnreadableFile]()
         let names = try FileOperations.list(path)
         for name in names {
-            guard let file = HistoryFile(extendedName: name), file.prefix == nil, !names.contains(file.name) else { continue }
-            let error = StorageError.rejected("\(path)/\(name) cannot be read; decompress or decrypt it to \(file.name)")
+            guard let file = HistoryFile(extendedName: name), file.prefix == nil, !names.contains(file.name) else {
+                continue
+            }
+            let error = StorageError.rejected(
+                "\(path)/\(name) cannot be read; decompress or decrypt it to \(file.name)")
             unreadable.append(.init(file: file, error: error))
         }
         for file in HistoryFile.all(named: names) where file.isBase && catalog.includes(file) {
             do { bases.append(try BaseSnapshot(file, in: path)) } catch {
                 // Retention may have removed it meanwhile.
-                if !FileOperations.isAbsent(path + "/" + file.name) { unreadable.append(.init(file: file, error: error)) }
+                if !FileOperations.isAbsent(path + "/" + file.name) {
+                    unreadable.append(.init(file: file, error: error))
+                }
             }
         }
         let listed = catalog.list()
@@ -138,7 +152,8 @@ private struct Listing {
         for (file, error) in failed.map({ ($0.file, $0.error) }) {
             // A commit zeroes the header of the journal (sqlite.org/pragma.html#pragma_journal_mode).
             let journal = "\(path)/\(file.name)-journal"
-            guard file.isOpen, FileSystem.simulated == nil, FileOperations.readSmallFile(journal)?.first ?? 0 != 0 else {
+            guard file.isOpen, FileSystem.simulated == nil, FileOperations.readSmallFile(journal)?.first ?? 0 != 0
+            else {
                 unreadable.append(.init(file: file, error: error))
                 continue
             }
@@ -149,7 +164,8 @@ private struct Listing {
         segments.sort { $0.header.start.index < $1.header.start.index }
     }
 
-    /// A crash during a commit leaves a hot journal, and SQLite reads the file only after a writer has rolled that back.
+    /// A crash during a commit leaves a hot journal, and SQLite reads the file only after a writer has rolled that
+    /// back.
     private func rolledBackCopy(of file: HistoryFile, in path: String) throws(StorageError) -> SegmentCatalog.Item? {
         let scratch = try ScratchDirectory()
         for name in [file.name + "-journal", file.name] {
@@ -163,15 +179,18 @@ private struct Listing {
     }
 
     var timelines: [(path: String, index: UInt64, timeline: Timeline)] {
-        segments.map { ($0.path, $0.header.end.index, $0.header.timeline) } + bases.map { ($0.path, $0.mark.index, $0.timeline) }
+        segments.map { ($0.path, $0.header.end.index, $0.header.timeline) }
+            + bases.map { ($0.path, $0.mark.index, $0.timeline) }
     }
 
     func requireAll(belongTo expected: String, _ belongs: (Timeline) -> Bool) throws(StorageError) {
         guard let foreign = timelines.first(where: { !belongs($0.timeline) }) else { return }
-        throw .rejected("\(foreign.path) belongs to timeline \(foreign.timeline), not to \(expected); move it out of \(path)")
+        throw .rejected(
+            "\(foreign.path) belongs to timeline \(foreign.timeline), not to \(expected); move it out of \(path)")
     }
 
-    /// Joins the files to one history. A segment that proves to be corrupt or is outvoted on the way becomes unreadable.
+    /// Joins the files to one history. A segment that proves to be corrupt or is outvoted on the way becomes
+    /// unreadable.
     mutating func link(current: HistoryPosition?) throws(StorageError) -> RecordedHistory {
         while true {
             do throws(StorageError) {
@@ -188,11 +207,13 @@ private struct Listing {
                 if outvoted.isEmpty { return history }
                 for segment in voters {
                     guard let index = outvoted[segment.path] else { continue }
-                    unreadable.append(.init(file: segment.header.file, error: ArchiveVote.error(for: segment.path, at: index)))
+                    unreadable.append(
+                        .init(file: segment.header.file, error: ArchiveVote.error(for: segment.path, at: index)))
                 }
                 segments.removeAll { outvoted[$0.path] != nil }
             } catch {
-                guard case .corrupted(let file, _, _) = error, let offset = segments.firstIndex(where: { $0.path == file }),
+                guard case .corrupted(let file, _, _) = error,
+                    let offset = segments.firstIndex(where: { $0.path == file }),
                     (try? segments[offset].open().verify()) == nil
                 else { throw error }
                 unreadable.append(.init(file: segments.remove(at: offset).header.file, error: error))
@@ -216,7 +237,8 @@ private struct Listing {
                 }
             let isAccepted =
                 isSame
-                || ArchiveVote(segments, at: mark.index).confirms(mark, against: item.header.file.member) && isSettled(mark.index)
+                || ArchiveVote(segments, at: mark.index).confirms(mark, against: item.header.file.member)
+                    && isSettled(mark.index)
             if !isAccepted { conflict = item.path }
         }
         guard let conflict else { return }

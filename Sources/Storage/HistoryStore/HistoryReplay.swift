@@ -9,8 +9,9 @@ import StorageFiles
 
 /// Builds a state database by applying recorded entries to a base snapshot, with the server's state machine.
 ///
-/// The entries come from the segments, and then from the Raft log as far as it is known to be committed. The result is compared with
-/// the counters of each recorded entry and with every recorded state on the way, and its hash is recomputed from its keys.
+/// The entries come from the segments, and then from the Raft log as far as it is known to be committed. The result is
+/// compared with the counters of each recorded entry and with every recorded state on the way, and its hash is
+/// recomputed from its keys.
 package struct HistoryReplay {
     /// The state from which a replay starts.
     package enum Start: Equatable, Sendable {
@@ -34,7 +35,8 @@ package struct HistoryReplay {
         package var entries: UInt64 = 0
         /// The number of recorded state hashes that were reproduced.
         package var hashes = 0
-        /// The index of the last of those. If the result lies between two, the replay continues in memory up to the later one.
+        /// The index of the last of those. If the result lies between two, the replay continues in memory up to the
+        /// later one.
         package var lastHashIndex: UInt64?
         /// Whether the replay reached the applied index of `stored`, and so reproduced that state.
         package var includesStoredState = false
@@ -54,14 +56,15 @@ package struct HistoryReplay {
     let history: HistoryDirectory?
     let log: LogContents?
     let progress: ProgressReport?
-    /// The member's state database, read before `history` and `log` were opened. The replay must reproduce it, and starts from it
-    /// only if nothing else works.
+    /// The member's state database, read before `history` and `log` were opened. The replay must reproduce it, and
+    /// starts from it only if nothing else works.
     package var stored: (directory: DataDirectory, state: StoredState)?
     /// Ends the replay at the first state for which it returns true.
     package var isComplete: ((HistoryPosition) -> Bool)?
     /// Chooses the oldest start instead of the newest, so that all entries are checked.
     package var startsAtOldest = false
-    /// Records the entries that come from the log after the end of the history, so that a copy of the history has no gap there.
+    /// Records the entries that come from the log after the end of the history, so that a copy of the history has no
+    /// gap there.
     package var recorder: HistoryWriter?
     /// Checks the recorded changes of the replayed entries.
     package var audit: ChangeAudit?
@@ -85,10 +88,11 @@ package struct HistoryReplay {
         min(limit, max(recordedEnd, try log?.knownCommitIndex(stored: stored?.state).value ?? 0))
     }
 
-    /// Creates the state database as a single file without a WAL. The caller syncs it; after an error it does not exist.
+    /// Creates the state database as a single file without a WAL. The caller syncs it; after an error it does not
+    /// exist.
     ///
-    /// - Parameter limit: The last index to apply. The replay ends earlier if later entries are not known to be committed, but
-    ///   never because a file is missing or corrupt.
+    /// - Parameter limit: The last index to apply. The replay ends earlier if later entries are not known to be
+    ///   committed, but never because a file is missing or corrupt.
     package func run(upTo limit: UInt64 = .max, into path: String) throws(StorageError) -> Report {
         guard FileOperations.kind(path) == nil else { throw .rejected("\(path) exists; choose another name") }
         let end = try end(limit)
@@ -141,8 +145,9 @@ package struct HistoryReplay {
         return starts.filter { earliest <= $0.index && $0.index <= end }
     }
 
-    /// In a file copy of a running member, the state can be ahead of the log. If it is from a later term, that term's leader may have
-    /// replaced the end of the log, so only the entries that the log itself knows to be committed count.
+    /// In a file copy of a running member, the state can be ahead of the log. If it is from a later term, that term's
+    /// leader may have replaced the end of the log, so only the entries that the log itself knows to be committed
+    /// count.
     private func usableEnd(of log: LogContents) -> UInt64 {
         guard let last = try? log.last() else { return .max }
         guard let applied = stored?.state.state.applied, applied.index > last,
@@ -163,7 +168,8 @@ package struct HistoryReplay {
         }
         let store = try StateWriter.building(path, maxV2Events: stored?.state.maxV2Events)
         guard store.state.applied.index.value == start.index else {
-            throw .rejected("the state at index \(start.index) changed while it was copied; stop the server, and try again")
+            throw .rejected(
+                "the state at index \(start.index) changed while it was copied; stop the server, and try again")
         }
         return store
     }
@@ -216,7 +222,7 @@ final class ReplayRun {
         if let audit = replay.audit {
             machine.isRecording = true
             store.history = audit.recorder
-         }
+        }
         try reader.beginRead()
     }
 
@@ -233,7 +239,8 @@ final class ReplayRun {
             } else {
                 unreadableIndex = index + 1
                 let cause = skipped.last.map { "\($0). No other file" } ?? "no file"
-                throw .rejected("\(cause) has entry \(index + 1); fetch another copy of it, or choose --to \(index) or earlier")
+                throw .rejected(
+                    "\(cause) has entry \(index + 1); fetch another copy of it, or choose --to \(index) or earlier")
             }
         }
     }
@@ -264,7 +271,8 @@ final class ReplayRun {
         try admitSegments(startingUpTo: index)
         storedIndex = nil
         isStopped = false
-        while comparisons.lastHashIndex != index, let item = nextSegment(), let next = expected.keys.min(), next > index {
+        while comparisons.lastHashIndex != index, let item = nextSegment(), let next = expected.keys.min(), next > index
+        {
             try apply(item, upTo: min(next, item.header.end.index), isKept: false)
         }
     }
@@ -341,7 +349,9 @@ final class ReplayRun {
                 } catch { failure = error }
                 return failure == nil && index < end && !isStopped
             }
-            guard failure != nil || index == end || isStopped else { throw log.corruption(Index(index + 1), "the log ends here") }
+            guard failure != nil || index == end || isStopped else {
+                throw log.corruption(Index(index + 1), "the log ends here")
+            }
         } catch {
             unreadableIndex = index + 1
             throw error
@@ -349,7 +359,8 @@ final class ReplayRun {
         if let failure { throw failure }
     }
 
-    /// Terms alone do not tell apart two clusters that were created with the same flags, but the times of their entries do.
+    /// Terms alone do not tell apart two clusters that were created with the same flags, but the times of their entries
+    /// do.
     private func requireStateBelongs(to log: LogContents) throws(StorageError) {
         guard index > 0 else { return }
         let isCompacted = index == log.compactionPoint.position.index.value
@@ -364,7 +375,9 @@ final class ReplayRun {
     private func finishEntry() throws(StorageError) {
         if index == storedIndex { try compareStoredState() }
         if let isComplete = replay.isComplete { isStopped = isComplete(StateMark(machine.state).position) }
-        if machine.bufferedChanges >= ReplayRun.maxBufferedChanges || machine.bufferedBytes >= ReplayRun.maxBufferedBytes {
+        if machine.bufferedChanges >= ReplayRun.maxBufferedChanges
+            || machine.bufferedBytes >= ReplayRun.maxBufferedBytes
+        {
             try flush()
         }
         guard index % 4096 == 0 else { return }
@@ -389,14 +402,16 @@ final class ReplayRun {
         for (mark, file) in marks where mark != found && !outvote(file) {
             let position = mark.position
             throw mismatch(
-                file, "the state hash \(mark.hash.hex), revision \(position.revision) and v2 index \(position.keysIndex)")
+                file,
+                "the state hash \(mark.hash.hex), revision \(position.revision) and v2 index \(position.keysIndex)")
         }
         guard marks.contains(where: { $0.mark == found }) else { return }
         if comparisons.lastHashIndex != index { comparisons.hashes += 1 }
         comparisons.lastHashIndex = index
     }
 
-    /// Stops using a segment that contradicts the replay, if two other members agree with it. Their hashes must still be reproduced.
+    /// Stops using a segment that contradicts the replay, if two other members agree with it. Their hashes must still
+    /// be reproduced.
     private func outvote(_ path: String) -> Bool {
         let voters = (replay.history?.segments ?? []).filter { !outvoted.contains($0.path) }
         guard let member = voters.first(where: { $0.path == path })?.header.file.member,
@@ -423,7 +438,8 @@ final class ReplayRun {
         guard machine.state == stored.state.state else {
             throw .corrupted(
                 file: stored.directory.stateDatabase, location: "table state",
-                reason: "the state hash is \(stored.state.state.hash.hex) at index \(index), but replaying the log gives "
+                reason:
+                    "the state hash is \(stored.state.state.hash.hex) at index \(index), but replaying the log gives "
                     + "\(machine.state.hash.hex); move the file away to replay without it")
         }
         comparisons.includesStoredState = true

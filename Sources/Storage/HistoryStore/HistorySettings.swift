@@ -20,22 +20,25 @@ package struct HistorySettings: Equatable, Sendable {
     package var isArchiving: Bool { archiveDirectory != nil || archiveCommand != nil }
     package var isRecording: Bool { retention > 0 || isArchiving }
 
-    /// The longest time for which the flush of a small write buffer is put off. With the flush itself, it stays within 10 s.
+    /// The longest time for which the flush of a small write buffer is put off. With the flush itself, it stays within
+    /// 10 s.
     package var flushDelay: Int64 {
         min(Self.second / 2 * 19, retention > 0 ? retention / 24 : .max, isArchiving ? archiveInterval / 6 : .max)
     }
 
-    /// The longest wait for another member to archive an entry: until its segment closes, and then for the copy and the receipt.
+    /// The longest wait for another member to archive an entry: until its segment closes, and then for the copy and the
+    /// receipt.
     var maxPeerWait: Int64 { flushDelay + segmentSpan + max(archiveInterval / 10, 8 * Self.second) }
 
-    /// The longest time between two base snapshots in the archive while there are writes. It bounds the log that a restore has to
-    /// replay, and pruning can remove only what precedes a base.
+    /// The longest time between two base snapshots in the archive while there are writes. It bounds the log that a
+    /// restore has to replay, and pruning can remove only what precedes a base.
     var archiveBaseInterval: Int64 { min(24 * 3600 * Self.second, archiveRetention > 0 ? archiveRetention / 4 : .max) }
 
     /// The time after which a segment is closed.
     ///
-    /// Retention removes whole segments, so an entry may outlive it by this span. For the archive, a write may wait for its flush,
-    /// which is 1.5 s under load, and two steps for the archiver, and closing and copying get a tenth of the interval.
+    /// Retention removes whole segments, so an entry may outlive it by this span. For the archive, a write may wait for
+    /// its flush, which is 1.5 s under load, and two steps for the archiver, and closing and copying get a tenth of the
+    /// interval.
     package var segmentSpan: Int64 {
         let forRetention = retention > 0 ? max(retention / 24, Self.second) : .max
         let wait = max(flushDelay, Self.second / 2 * 3) + 2 * Archiver.stepInterval

@@ -3,7 +3,8 @@ import MVCC
 import StorageFiles
 
 /// The history in a set of segments. Segments may overlap, as after a restart or when several members feed one archive.
-/// A range of indexes must lie within one window, so that a result is never silently incomplete. Confined to one thread.
+/// A range of indexes must lie within one window, so that a result is never silently incomplete. Confined to one
+/// thread.
 package final class RecordedHistory {
     /// The entries after `start`, up to the end of a segment.
     package struct Part: Sendable {
@@ -24,8 +25,8 @@ package final class RecordedHistory {
 
     /// - Parameters:
     ///   - bases: The states of base snapshots. One that no segment reaches forms an empty window.
-    ///   - current: The present state of the member, if the segments are its own. Without a segment that reaches it, it forms an
-    ///     empty window, because nothing has changed since.
+    ///   - current: The present state of the member, if the segments are its own. Without a segment that reaches it, it
+    ///     forms an empty window, because nothing has changed since.
     ///   - isSettled: Is asked whether segments may disagree at an index, because the caller decides between them.
     /// - Throws: `corrupted` if two segments disagree about an entry, so that they belong to different histories.
     package init(
@@ -78,8 +79,8 @@ package final class RecordedHistory {
         }
     }
 
-    /// Runs `body` for each segment that has entries after `start` and up to `end`, with that part of the range, until it
-    /// returns false.
+    /// Runs `body` for each segment that has entries after `start` and up to `end`, with that part of the range, until
+    /// it returns false.
     ///
     /// - Parameter space: Skips the segments in which this store did not change, without opening them.
     package func visitSegments(
@@ -89,7 +90,9 @@ package final class RecordedHistory {
         try windows.require(after: start, upTo: end)
         for part in parts where start < end && part.end > start && part.start < end {
             let header = part.segment.header
-            if let space, header.start.position.revision(of: space) == header.end.position.revision(of: space) { continue }
+            if let space, header.start.position.revision(of: space) == header.end.position.revision(of: space) {
+                continue
+            }
             let shouldContinue = try read(part) { (segment) throws(StorageError) in
                 try body(segment, max(start, part.start), min(end, part.end))
             }
@@ -97,7 +100,9 @@ package final class RecordedHistory {
         }
     }
 
-    private func read<Value>(_ part: Part, _ body: (Segment) throws(StorageError) -> Value) throws(HistoryError) -> Value {
+    private func read<Value>(_ part: Part, _ body: (Segment) throws(StorageError) -> Value) throws(HistoryError)
+        -> Value
+    {
         guard !isCancelled() else { throw .unreadable("the query was cancelled") }
         do throws(StorageError) {
             let segment = try part.segment.open()
@@ -120,7 +125,8 @@ package final class RecordedHistory {
         case log(start: UInt64, entries: [HistoryPosition], steps: [ClockStep])
     }
 
-    /// Resolves a moment. Every command does so here, whatever its source. `Moment.revision` means the counter of `space`.
+    /// Resolves a moment. Every command does so here, whatever its source. `Moment.revision` means the counter of
+    /// `space`.
     ///
     /// - Parameter last: The last entry that a time may mean, if that is not the last recorded one.
     package func index(at moment: Moment, in space: KeySpace, followedBy sequel: Sequel = .nothing, last: UInt64? = nil)
@@ -132,7 +138,9 @@ package final class RecordedHistory {
             return index
         case .revision(let revision):
             guard let newest = windows.last?.end else { throw .notRetained([]) }
-            guard let window = windows.first(where: { $0.end.revision(of: space) >= revision }) else { throw .notYet(newest) }
+            guard let window = windows.first(where: { $0.end.revision(of: space) >= revision }) else {
+                throw .notYet(newest)
+            }
             if window.start.revision(of: space) == revision { return window.start.index }
             guard window.start.revision(of: space) < revision,
                 let part = parts.first(where: { $0.segment.header.end.position.revision(of: space) >= revision }),
@@ -175,7 +183,8 @@ package final class RecordedHistory {
     package func clockSteps() throws(HistoryError) -> [ClockStep] {
         var steps: [ClockStep] = []
         for part in parts where part.segment.header.hasClockSteps {
-            steps += try read(part) { (segment) throws(StorageError) in try segment.clockSteps(after: part.start, upTo: part.end)
+            steps += try read(part) { (segment) throws(StorageError) in
+                try segment.clockSteps(after: part.start, upTo: part.end)
             }
         }
         return steps
@@ -187,7 +196,9 @@ package final class RecordedHistory {
             search.startWindow(at: window.start)
             for part in parts where window.contains(part.end) {
                 let header = part.segment.header
-                if search.addEntries(after: part.start, upTo: part.end, minTime: header.minTime, maxTime: header.maxTime) {
+                if search.addEntries(
+                    after: part.start, upTo: part.end, minTime: header.minTime, maxTime: header.maxTime)
+                {
                     continue
                 }
                 let times = try read(part) { (segment) throws(StorageError) in
@@ -221,10 +232,11 @@ package final class RecordedHistory {
     ///
     /// - Parameters:
     ///   - filter: Sees only the visible changes. The cursor also counts those that it leaves out.
-    ///   - shouldPause: True ends the page, even if it is empty. It is called after each segment, and whenever the filter has left
-    ///     out several pages.
+    ///   - shouldPause: True ends the page, even if it is empty. It is called after each segment, and whenever the
+    ///     filter has left out several pages.
     package func changes(
-        of keys: KeySelection, matching filter: ChangeFilter = ChangeFilter(), from cursor: ChangeCursor, upTo end: UInt64,
+        of keys: KeySelection, matching filter: ChangeFilter = ChangeFilter(), from cursor: ChangeCursor,
+        upTo end: UInt64,
         limit: PageLimit, shouldPause: () -> Bool = { false }
     ) throws(HistoryError) -> (changes: [KeyChange], next: ChangeCursor) {
         var changes = [KeyChange]()
@@ -234,9 +246,12 @@ package final class RecordedHistory {
         // Each page searches the index of its segment again, which costs about as much as reading one page.
         let pagesBetweenPauses = 8
         var omittedBytes = 0
-        try visitSegments(changing: keys.space, after: cursor.after, upTo: end) { (segment, start, end) throws(StorageError) in
+        try visitSegments(changing: keys.space, after: cursor.after, upTo: end) {
+            (segment, start, end) throws(StorageError) in
             isLast = false
-            for number in try segment.changeNumbers(of: keys, where: isVisible, after: start, upTo: end).dropFirst(next.skip) {
+            for number in try segment.changeNumbers(of: keys, where: isVisible, after: start, upTo: end).dropFirst(
+                next.skip)
+            {
                 let change = try segment.change(number)
                 if change.index > next.after + 1 { next = ChangeCursor(after: change.index - 1) }
                 guard changes.isEmpty || changes.count < limit.items && bytes < limit.bytes else { return false }
@@ -259,15 +274,18 @@ package final class RecordedHistory {
         return (changes, isLast ? ChangeCursor(after: end) : next)
     }
 
-    /// Returns the keys that the entries after `start` and up to `end` changed, including those whose changes cancel out.
-    package func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, limit: PageLimit) throws(HistoryError)
+    /// Returns the keys that the entries after `start` and up to `end` changed, including those whose changes cancel
+    /// out.
+    package func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, limit: PageLimit)
+        throws(HistoryError)
         -> DifferencePage
     {
         var page = DifferencePage()
         try visitSegments(changing: keys.space, after: start, upTo: end) { (segment, start, end) throws(StorageError) in
             var remaining = keys
             if let next = page.next { remaining.range.end = .before(next) }
-            let changed = try segment.changedKeys(of: remaining, where: isVisible, after: start, upTo: end, limit: limit)
+            let changed = try segment.changedKeys(
+                of: remaining, where: isVisible, after: start, upTo: end, limit: limit)
             if !changed.isEmpty { page = try RecordedHistory.merge(page, changed, of: segment, limit) }
             return true
         }
@@ -276,13 +294,16 @@ package final class RecordedHistory {
 
     /// Adds the changes of a later segment, and ends the page earlier if it becomes too large.
     private static func merge(
-        _ page: DifferencePage, _ changed: [(key: [UInt8], first: Int64, last: Int64)], of segment: Segment, _ limit: PageLimit
+        _ page: DifferencePage, _ changed: [(key: [UInt8], first: Int64, last: Int64)], of segment: Segment,
+        _ limit: PageLimit
     ) throws(StorageError) -> DifferencePage {
         var earlier = page.differences[...]
         var later = changed[...]
         var merged = DifferencePage(next: page.next)
         var bytes = 0
-        while let key = [earlier.first?.key, later.first?.key].compactMap({ $0 }).min(by: { $0.compareBytes(to: $1) < 0 }) {
+        while let key = [earlier.first?.key, later.first?.key].compactMap({ $0 }).min(by: {
+            $0.compareBytes(to: $1) < 0
+        }) {
             guard merged.differences.isEmpty || merged.differences.count < limit.items && bytes < limit.bytes else {
                 merged.next = key
                 break
@@ -308,14 +329,18 @@ package final class RecordedHistory {
     ///
     /// - Parameter keys: Disjoint selections of the changes to read; nil reads all.
     package func visitEntries(
-        after start: UInt64, upTo end: UInt64, changesOf keys: [KeySelection]?, _ body: (RecordedEntry, EntryChanges) -> Bool
+        after start: UInt64, upTo end: UInt64, changesOf keys: [KeySelection]?,
+        _ body: (RecordedEntry, EntryChanges) -> Bool
     ) throws(HistoryError) {
         try visitSegments(after: start, upTo: end) { (segment, start, end) throws(StorageError) in
             var selected: [Int64] = []
-            for selection in keys ?? [] { selected += try segment.changeNumbers(of: selection, after: start, upTo: end) }
+            for selection in keys ?? [] {
+                selected += try segment.changeNumbers(of: selection, after: start, upTo: end)
+            }
             let all = stride(from: try segment.lastChange(upTo: start), to: try segment.lastChange(upTo: end), by: 1)
             let numbers =
-                keys == nil ? AnyIterator(all.lazy.map { $0 + 1 }.makeIterator()) : AnyIterator(selected.sorted().makeIterator())
+                keys == nil
+                ? AnyIterator(all.lazy.map { $0 + 1 }.makeIterator()) : AnyIterator(selected.sorted().makeIterator())
             var next = try numbers.next().map(segment.change)
             var index = start
             while index < end {

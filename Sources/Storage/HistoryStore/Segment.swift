@@ -20,8 +20,8 @@ package struct RecordedEntry: Equatable, Sendable {
 
 /// Reads one log segment. Page checksums protect every read.
 ///
-/// Each query is short, and calls no closure while it holds a lock, because a reader of an open segment delays its writer.
-/// Confined to one thread.
+/// Each query is short, and calls no closure while it holds a lock, because a reader of an open segment delays its
+/// writer. Confined to one thread.
 package final class Segment {
     /// As of opening. An open segment may have grown since.
     package let header: SegmentHeader
@@ -34,7 +34,9 @@ package final class Segment {
     ///
     /// - Parameter isChecked: Whether it was opened before. The schema of a closed segment is then not compared again.
     /// - Returns: Nil for an open segment without entries.
-    package static func open(_ file: HistoryFile, in directory: String, source: ArchiveSource? = nil, isChecked: Bool = false)
+    package static func open(
+        _ file: HistoryFile, in directory: String, source: ArchiveSource? = nil, isChecked: Bool = false
+    )
         throws(StorageError) -> Segment?
     {
         let connection = try (source ?? ArchiveSource()).read(file, in: directory) { (path) throws(StorageError) in
@@ -62,17 +64,21 @@ package final class Segment {
     private static func checkSchema(_ connection: Connection, _ file: HistoryFile) throws(StorageError) -> Bool {
         let objects = try SchemaObject.all(in: connection)
         if objects.isEmpty, file.isOpen { return false }
-        guard !objects.isEmpty else { throw .corrupted(file: connection.path, location: "the file", reason: "it is empty") }
+        guard !objects.isEmpty else {
+            throw .corrupted(file: connection.path, location: "the file", reason: "it is empty")
+        }
         let index = objects.first { $0.sql.elementsEqual(SegmentWriter.keyIndexSQL.utf8) }
         let difference = try Schema.compare(connection, Schema.history, allowing: Set([index?.label].compactMap { $0 }))
         if let object = (difference.mismatched + difference.extra).first {
             throw .corrupted(
-                file: connection.path, location: "the schema, \(object)", reason: "it is missing, modified or unexpected")
+                file: connection.path, location: "the schema, \(object)",
+                reason: "it is missing, modified or unexpected")
         }
         return true
     }
 
-    private static func readHeader(_ connection: Connection, _ file: HistoryFile) throws(StorageError) -> SegmentHeader? {
+    private static func readHeader(_ connection: Connection, _ file: HistoryFile) throws(StorageError) -> SegmentHeader?
+    {
         let row = try connection.prepare(
             """
             SELECT cluster_id, member_id, timeline, max_time, first.*, last.*, min_time, clock_steps, total_clock_steps FROM segment,
@@ -84,16 +90,20 @@ package final class Segment {
             if file.isOpen { return nil }
             throw corruption(connection, "table segment", "it is empty")
         }
-        guard let cluster = ClusterID(hex: row.text(0)), let number = UInt32(exactly: row.integer(2)), let start = mark(row, 4),
+        guard let cluster = ClusterID(hex: row.text(0)), let number = UInt32(exactly: row.integer(2)),
+            let start = mark(row, 4),
             let end = mark(row, 10), start.index < end.index
         else { throw corruption(connection, "table segment", "a value is out of range") }
         let kind = HistoryFile.Kind.segment(first: start.index + 1, last: end.index)
-        guard MemberID(hex: row.text(1)) == file.member, file.isOpen ? start.index == file.start : kind == file.kind else {
+        guard MemberID(hex: row.text(1)) == file.member, file.isOpen ? start.index == file.start : kind == file.kind
+        else {
             throw corruption(
-                connection, "its name", "it has the entries \(start.index + 1) to \(end.index) of member \(row.text(1))")
+                connection, "its name", "it has the entries \(start.index + 1) to \(end.index) of member \(row.text(1))"
+            )
         }
         return SegmentHeader(
-            file: file, timeline: Timeline(cluster: cluster, number: number), start: start, end: end, maxTime: row.integer(3),
+            file: file, timeline: Timeline(cluster: cluster, number: number), start: start, end: end,
+            maxTime: row.integer(3),
             minTime: row.integer(16), hasClockSteps: row.integer(17) != 0, totalClockSteps: row.integer(18))
     }
 
@@ -116,7 +126,9 @@ package final class Segment {
     /// Reads every page, and checks the index against its table.
     package func verify() throws(StorageError) {
         let result = try connection.text("PRAGMA integrity_check(1)") ?? ""
-        guard result == "ok" else { throw .corrupted(file: connection.path, location: "PRAGMA integrity_check", reason: result) }
+        guard result == "ok" else {
+            throw .corrupted(file: connection.path, location: "PRAGMA integrity_check", reason: result)
+        }
     }
 
     // MARK: Entries
@@ -150,7 +162,8 @@ package final class Segment {
                 let outcome = UInt8(exactly: rows.integer(13)).flatMap(EntryOutcome.init(rawValue:)),
                 let keysIndex = UInt64(exactly: rows.integer(15))
             else { throw Segment.corruption(connection, "table log, index \(last)", "the entry is missing or invalid") }
-            entries.append(RecordedEntry(entry: entry, outcome: outcome, revision: rows.integer(14), keysIndex: keysIndex))
+            entries.append(
+                RecordedEntry(entry: entry, outcome: outcome, revision: rows.integer(14), keysIndex: keysIndex))
             bytes += entry.payload.size
         }
         return entries
@@ -164,7 +177,8 @@ package final class Segment {
         let time = try connection.integer(
             "SELECT time FROM log WHERE \"index\" <= \(index) AND time <> 0 ORDER BY \"index\" DESC LIMIT 1")
         let position = HistoryPosition(
-            index: index, time: time ?? header.start.position.time, revision: recorded.revision, keysIndex: recorded.keysIndex)
+            index: index, time: time ?? header.start.position.time, revision: recorded.revision,
+            keysIndex: recorded.keysIndex)
         return (position, recorded.entry.term)
     }
 
@@ -180,9 +194,13 @@ package final class Segment {
     }
 
     func clockSteps(after start: UInt64, upTo end: UInt64) throws(StorageError) -> [ClockStep] {
-        try times(after: start, upTo: end, where: "kind = \(EntryKind.clock.rawValue)").map { (index, _) throws(StorageError) in
-            guard let entry = try entries(after: max(index, 1) - 1, upTo: index).first?.entry, let step = ClockStep(entry) else {
-                throw .corrupted(file: connection.path, location: "table log, index \(index)", reason: "the entry is invalid")
+        try times(after: start, upTo: end, where: "kind = \(EntryKind.clock.rawValue)").map {
+            (index, _) throws(StorageError) in
+            guard let entry = try entries(after: max(index, 1) - 1, upTo: index).first?.entry,
+                let step = ClockStep(entry)
+            else {
+                throw .corrupted(
+                    file: connection.path, location: "table log, index \(index)", reason: "the entry is invalid")
             }
             return step
         }
@@ -202,7 +220,9 @@ package final class Segment {
     // MARK: Changes
 
     /// The numbers of the selected changes that the entries after `start` and up to `end` made, in order.
-    func changeNumbers(of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)? = nil, after start: UInt64, upTo end: UInt64)
+    func changeNumbers(
+        of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)? = nil, after start: UInt64, upTo end: UInt64
+    )
         throws(StorageError) -> [Int64]
     {
         var numbers: [Int64] = []
@@ -229,7 +249,9 @@ package final class Segment {
     }
 
     /// Visits the key of each selected removal, in any order, without reading values.
-    package func visitRemovedKeys(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([UInt8]) -> Void)
+    package func visitRemovedKeys(
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([UInt8]) -> Void
+    )
         throws(StorageError)
     {
         try select("key", keys, start, end, "AND created IS NULL") { row in
@@ -239,8 +261,8 @@ package final class Segment {
         }
     }
 
-    /// The first selected keys that those entries changed, with the numbers of their first and last changes: enough to fill a
-    /// page, and one more, at which the next page starts.
+    /// The first selected keys that those entries changed, with the numbers of their first and last changes: enough to
+    /// fill a page, and one more, at which the next page starts.
     func changedKeys(
         of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)? = nil, after start: UInt64, upTo end: UInt64,
         limit: PageLimit
@@ -261,12 +283,14 @@ package final class Segment {
     }
 
     private func select(
-        _ columns: String, _ keys: KeySelection, _ start: UInt64, _ end: UInt64, _ clauses: String, _ body: (Statement) -> Bool
+        _ columns: String, _ keys: KeySelection, _ start: UInt64, _ end: UInt64, _ clauses: String,
+        _ body: (Statement) -> Bool
     ) throws(StorageError) {
         let first = try lastChange(upTo: start)
         let last = try lastChange(upTo: end)
         guard first < last else { return }
-        // The planner has no statistics. The index holds all that these queries need, whereas the rows include the values.
+        // The planner has no statistics. The index holds all that these queries need, whereas the rows include the
+        // values.
         let usesIndex = hasKeyIndex && last - first > Segment.maxChangesToScan
         var ranges = keys.rangesToScan
         if !usesIndex, ranges.count > Segment.maxFullScans { ranges = [ranges[0].spanning(ranges[ranges.count - 1])] }
@@ -289,20 +313,23 @@ package final class Segment {
         }
     }
 
-    /// Without the index, each range takes a pass over all rows. More ranges share one pass, and `isVisible` drops the keys between them.
+    /// Without the index, each range takes a pass over all rows. More ranges share one pass, and `isVisible` drops the
+    /// keys between them.
     private static let maxFullScans = 8
     private static let maxChangesToScan: Int64 = 16
 
     func lastChange(upTo index: UInt64) throws(StorageError) -> Int64 {
         guard index > header.start.index else { return 0 }
-        guard let number = try connection.integer("SELECT last_change FROM log WHERE \"index\" = \(index)"), number >= 0 else {
-            throw .corrupted(file: connection.path, location: "table log, index \(index)", reason: "the entry is missing")
+        guard let number = try connection.integer("SELECT last_change FROM log WHERE \"index\" = \(index)"), number >= 0
+        else {
+            throw .corrupted(
+                file: connection.path, location: "table log, index \(index)", reason: "the entry is missing")
         }
         return number
     }
 
-    /// A digest of the changes of each entry after `start` and up to `end`, as queries show them. It ignores their order, in which
-    /// members may differ, and is comparable only within one process.
+    /// A digest of the changes of each entry after `start` and up to `end`, as queries show them. It ignores their
+    /// order, in which members may differ, and is comparable only within one process.
     func changeDigests(after start: UInt64, upTo end: UInt64) throws(StorageError) -> [Int] {
         var lastChanges = [Int64]()
         var digests = [Int]()
@@ -340,7 +367,8 @@ package final class Segment {
         selectChange = row
         try row.bind(1, number)
         defer { row.reset() }
-        guard try row.step(), let index = UInt64(exactly: row.integer(0)), (0..<max(0, number)).contains(row.integer(17)),
+        guard try row.step(), let index = UInt64(exactly: row.integer(0)),
+            (0..<max(0, number)).contains(row.integer(17)),
             let space = UInt8(exactly: row.integer(1)).flatMap(KeySpace.init(rawValue:)),
             let action = UInt8(exactly: row.integer(3)).flatMap(ChangeAction.init(rawValue:)),
             row.isNull(5) == row.isNull(13), row.isNull(9) == row.isNull(14)
@@ -364,13 +392,14 @@ package final class Segment {
             state.isDirectory = row.integer(first + 2) != 0
             state.expiration = row.optionalInteger(first + 3)
         }
-        return state.expiration == nil ? state : state.with(ttlClockOffset: CommandCodec.ttlClockOffset(inOptions: row.bytes(18)))
+        return state.expiration == nil
+            ? state : state.with(ttlClockOffset: CommandCodec.ttlClockOffset(inOptions: row.bytes(18)))
     }
 }
 
 extension HistoryWriter {
-    /// Closes a segment that is no longer written: rolls back an unfinished transaction, indexes the keys, seals the file, and
-    /// gives it its final name. It can be repeated after a crash.
+    /// Closes a segment that is no longer written: rolls back an unfinished transaction, indexes the keys, seals the
+    /// file, and gives it its final name. It can be repeated after a crash.
     ///
     /// - Returns: The new name; nil if the segment was empty and has been removed.
     package static func close(_ file: HistoryFile, in directory: String) throws(StorageError) -> HistoryFile? {
@@ -391,8 +420,8 @@ extension HistoryWriter {
         return closed
     }
 
-    /// No reader needs the index or the seal. If a sqlite3 shell holds a lock or the disk is full, the segment goes without them,
-    /// so that archiving continues.
+    /// No reader needs the index or the seal. If a sqlite3 shell holds a lock or the disk is full, the segment goes
+    /// without them, so that archiving continues.
     private static func seal(_ connection: Connection, addingKeyIndex: Bool) throws(StorageError) {
         do {
             try connection.execute("BEGIN EXCLUSIVE")

@@ -1,8 +1,8 @@
 import StateStore
 import StorageFiles
 
-/// Lists the segments of a directory. It remembers the headers of closed ones, so a repeated listing opens only new files.
-/// Confined to one thread.
+/// Lists the segments of a directory. It remembers the headers of closed ones, so a repeated listing opens only new
+/// files. Confined to one thread.
 package final class SegmentCatalog {
     /// A segment and the directory that has it.
     package struct Item: Sendable {
@@ -19,7 +19,9 @@ package final class SegmentCatalog {
             resident = segment
         }
 
-        package init(directory: String, header: SegmentHeader, owner: ScratchDirectory? = nil, source: ArchiveSource? = nil) {
+        package init(
+            directory: String, header: SegmentHeader, owner: ScratchDirectory? = nil, source: ArchiveSource? = nil
+        ) {
             self.directory = directory
             self.header = header
             self.owner = owner
@@ -43,7 +45,9 @@ package final class SegmentCatalog {
             }
             for file in HistoryFile.all(in: directory)
             where header.file.isOpen && !file.isBase && file.start == header.start.index {
-                if let segment = try Segment.open(file, in: directory), isExtended(by: segment.header) { return segment }
+                if let segment = try Segment.open(file, in: directory), isExtended(by: segment.header) {
+                    return segment
+                }
             }
             throw .removed(file: path)
         }
@@ -82,7 +86,10 @@ package final class SegmentCatalog {
         // A file that is renamed meanwhile may be missed under both names.
         for _ in 1...5 {
             let current = FileOperations.names(in: directory)
-            if current == names || Set(current).subtracting(names).allSatisfy({ HistoryFile(name: $0)?.isBase ?? true }) { break }
+            if current == names || Set(current).subtracting(names).allSatisfy({ HistoryFile(name: $0)?.isBase ?? true })
+            {
+                break
+            }
             listing = list(current)
             names = current
         }

@@ -3,9 +3,9 @@ import SQLite
 
 /// Asks the kernel to load the parts of `log.db` that the next checkpoint will overwrite. It is only a hint.
 ///
-/// The log's pages are smaller than the kernel's, so writing one that is not cached first reads its neighbours. New entries reuse
-/// the pages of the oldest ones, which have left the cache after a reboot or when memory is short. A checkpoint then waited for
-/// thousands of reads in turn, and delayed commits by 750 ms.
+/// The log's pages are smaller than the kernel's, so writing one that is not cached first reads its neighbours. New
+/// entries reuse the pages of the oldest ones, which have left the cache after a reboot or when memory is short. A
+/// checkpoint then waited for thousands of reads in turn, and delayed commits by 750 ms.
 final class CheckpointPrefetcher {
     private let descriptor: Int32
     private let pageBytes: Int
@@ -20,8 +20,8 @@ final class CheckpointPrefetcher {
 
     /// Returns nil if the file cannot be opened.
     ///
-    /// - Important: The result must outlive the connection that writes the file. Closing any descriptor of a file releases all
-    ///   the locks that the process holds on it (sqlite.org/howtocorrupt.html#posix_close_bug).
+    /// - Important: The result must outlive the connection that writes the file. Closing any descriptor of a file
+    ///   releases all the locks that the process holds on it (sqlite.org/howtocorrupt.html#posix_close_bug).
     init?(_ path: String, pageBytes: Int) {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { return nil }
@@ -36,7 +36,9 @@ final class CheckpointPrefetcher {
         let first = requested.flatMap { $0.generation == end.generation ? $0.frames : nil } ?? 0
         guard end.frames - first >= Self.framesPerBatch else { return }
         requested = end
-        let cachePages = connection.pages(ofFrames: first..<end.frames).map { (Int($0) - 1) * pageBytes / Self.cachePageBytes }
+        let cachePages = connection.pages(ofFrames: first..<end.frames).map {
+            (Int($0) - 1) * pageBytes / Self.cachePageBytes
+        }
         var run = 0..<0
         for page in cachePages.sorted() where !run.contains(page) {
             if page == run.upperBound, run.count < Self.cachePagesPerRequest {

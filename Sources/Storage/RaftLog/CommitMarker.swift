@@ -3,7 +3,8 @@ import Glibc
 import Raft
 import StorageFiles
 
-/// The file `log.db.commit`, which names a recent committed entry. Commands apply the log up to it, and so need not wait for a flush.
+/// The file `log.db.commit`, which names a recent committed entry. Commands apply the log up to it, and so need not
+/// wait for a flush.
 ///
 /// The server neither syncs it nor relies on it. A marker that is missing, torn or old only proves less.
 ///
@@ -39,7 +40,8 @@ package final class CommitMarker {
 
     /// The last entry of `log` that its marker proves to be committed; 0 for none.
     package static func committedIndex(in log: LogContents) -> Index {
-        let stored = WordFile.words(of: FileOperations.readSmallFile(LogFiles.commitMarkerPath(of: log.connection.path)) ?? [])
+        let stored = WordFile.words(
+            of: FileOperations.readSmallFile(LogFiles.commitMarkerPath(of: log.connection.path)) ?? [])
         guard stored.count == 4 else { return 0 }
         let position = LogPosition(index: Index(stored[0]), term: Term(stored[1]))
         let marked = ChainLink(position: position, checksum: UInt32(truncatingIfNeeded: stored[2]))
@@ -47,8 +49,8 @@ package final class CommitMarker {
         guard words(marked, log.identity) == stored, let own = try? log.link(at: min(position.index, log.last())) else {
             return 0
         }
-        // A running member may have gone on since `log` was opened. Entries of one term are from one leader's log, so the earlier
-        // one is committed too (Raft thesis, section 3.5).
+        // A running member may have gone on since `log` was opened. Entries of one term are from one leader's log, so
+        // the earlier one is committed too (Raft thesis, section 3.5).
         let precedes = own.position.index < position.index && own.position.term == position.term
         return own == marked || precedes ? own.position.index : 0
     }

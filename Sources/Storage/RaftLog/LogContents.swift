@@ -23,7 +23,8 @@ package struct LogContents {
         }
         identity = Identity(member: member, cluster: cluster, origin: row.text(2))
         guard row.integer(3) == Int64(identity.checksum) else {
-            throw .corrupted(file: file, location: "table identity", reason: "its checksum is wrong: the row was modified")
+            throw .corrupted(
+                file: file, location: "table identity", reason: "its checksum is wrong: the row was modified")
         }
         row.reset()
 
@@ -38,8 +39,8 @@ package struct LogContents {
         return max(compactionPoint.position.index, Index(UInt64(max(last, 0))))
     }
 
-    /// The most that the start-up check covers at the end of the log, unless a single entry is larger. It reads that twice, a page
-    /// at a time.
+    /// The most that the start-up check covers at the end of the log, unless a single entry is larger. It reads that
+    /// twice, a page at a time.
     static let quickCheckBytes = 2 << 20
 
     /// Verifies the checksum chain of the last `rows` entries (fewer if they are large) and returns the last link.
@@ -48,7 +49,8 @@ package struct LogContents {
         guard last > compactionPoint.position.index else { return compactionPoint }
         let distance = last.value - compactionPoint.position.index.value
         let start = max(
-            Index(last.value - min(distance, rows)), try start(ofLast: rows, bytes: LogContents.quickCheckBytes).previous)
+            Index(last.value - min(distance, rows)),
+            try start(ofLast: rows, bytes: LogContents.quickCheckBytes).previous)
         var tail = try link(at: start)
         try visit(from: tail) { (entry: LogEntry, checksum: UInt32) throws(StorageError) in
             tail = ChainLink(position: entry.position, checksum: checksum)
@@ -74,7 +76,8 @@ package struct LogContents {
         return Index(UInt64(start))
     }
 
-    /// Up to `limit` entries after `index`, with their checksum chain verified. Only the first entry may exceed `bytes`.
+    /// Up to `limit` entries after `index`, with their checksum chain verified. Only the first entry may exceed
+    /// `bytes`.
     package func entries(after index: Index, limit: Int, bytes: Int = .max) throws(StorageError) -> [LogEntry] {
         var entries: [LogEntry] = []
         var remainingBytes = bytes
@@ -96,11 +99,13 @@ package struct LogContents {
         return link
     }
 
-    /// Visits the entries after `start` until `body` returns false. Throws at the first one that breaks the checksum chain.
+    /// Visits the entries after `start` until `body` returns false. Throws at the first one that breaks the checksum
+    /// chain.
     package func visit(
         from start: ChainLink, _ body: (LogEntry, UInt32) throws(StorageError) -> Bool
     ) throws(StorageError) {
-        let rows = try connection.prepare("SELECT \(LogContents.columns) FROM log WHERE \"index\" > ? ORDER BY \"index\"")
+        let rows = try connection.prepare(
+            "SELECT \(LogContents.columns) FROM log WHERE \"index\" > ? ORDER BY \"index\"")
         try rows.bind(1, Int64(bitPattern: start.position.index.value))
         defer { rows.reset() }
         var link = start
@@ -116,7 +121,8 @@ package struct LogContents {
             guard checksum == stored else {
                 throw corruption(
                     expected,
-                    "stored checksum \(stored) differs from computed \(checksum): the row or its predecessor was modified")
+                    "stored checksum \(stored) differs from computed \(checksum): the row or its predecessor was modified"
+                )
             }
             guard entry.term >= link.position.term else { throw corruption(expected, "the term decreases") }
             link = ChainLink(position: entry.position, checksum: checksum)
@@ -124,13 +130,16 @@ package struct LogContents {
         }
     }
 
-    /// Checks the hard state against the log: an entry is durable before it is committed, and a term before its entries.
+    /// Checks the hard state against the log: an entry is durable before it is committed, and a term before its
+    /// entries.
     package func requireHardState(consistentWith tail: ChainLink) throws(StorageError) {
         let file = connection.path
         guard hardState.commit <= tail.position.index else {
             throw .corrupted(
                 file: file, location: "table hard_state, commit",
-                reason: "entry \(hardState.commit) is committed, but the log ends at \(tail.position.index): it has lost entries")
+                reason:
+                    "entry \(hardState.commit) is committed, but the log ends at \(tail.position.index): it has lost entries"
+            )
         }
         guard hardState.term >= tail.position.term else {
             throw .corrupted(
@@ -178,8 +187,8 @@ package struct LogContents {
 extension LogContents {
     /// The first index of each term after the compaction point, in order.
     ///
-    /// Terms never decrease, so an exponential search followed by a binary search finds the end of each run: about forty primary
-    /// key lookups per term, regardless of the number of entries.
+    /// Terms never decrease, so an exponential search followed by a binary search finds the end of each run: about
+    /// forty primary key lookups per term, regardless of the number of entries.
     package func termRuns(upTo last: Index) throws(StorageError) -> [TermRun] {
         let selectTerm = try connection.prepare("SELECT term FROM log WHERE \"index\" = ?")
         func term(at index: UInt64) throws(StorageError) -> Term {
@@ -197,7 +206,8 @@ extension LogContents {
                 throw corruption(Index(first), "the term decreases")
             }
             runs.append(TermRun(first: Index(first), term: current))
-            // Invariant: `inside` is in the run. After the loop, `inside + step` is after it or past the end of the log.
+            // Invariant: `inside` is in the run. After the loop, `inside + step` is after it or past the end of the
+            // log.
             var inside = first
             var step: UInt64 = 1
             while inside + step <= last.value, try term(at: inside + step) == current {
@@ -215,8 +225,8 @@ extension LogContents {
         return runs
     }
 
-    /// All configuration changes in the log, in order. The checksum chain is verified after `applied`, because votes may depend
-    /// on those entries. The state database covers the earlier ones.
+    /// All configuration changes in the log, in order. The checksum chain is verified after `applied`, because votes
+    /// may depend on those entries. The state database covers the earlier ones.
     package func configurationChanges(applied: Index) throws(StorageError) -> [(Index, ConfigurationChange)] {
         var changes: [(Index, ConfigurationChange)] = []
         for entry in try membershipEntries(after: 0, upTo: applied) {
@@ -229,8 +239,8 @@ extension LogContents {
         return changes
     }
 
-    /// Rejects a log that finalizes an upgrade beyond this program, even if that entry is not known to be committed: the entries
-    /// after it may be unreadable. Corruption is left to the checks that can locate it.
+    /// Rejects a log that finalizes an upgrade beyond this program, even if that entry is not known to be committed:
+    /// the entries after it may be unreadable. Corruption is left to the checks that can locate it.
     package func requireSupportedFormat() throws(StorageError) {
         for entry in (try? membershipEntries(after: 0, upTo: last())) ?? [] { try entry.requireSupportedFormat() }
     }
@@ -238,7 +248,8 @@ extension LogContents {
     /// The membership entries in order, found through their partial index. The checksum chain is not verified.
     package func membershipEntries(after first: Index, upTo last: Index) throws(StorageError) -> [LogEntry] {
         let rows = try connection.prepare(
-            "SELECT \(LogContents.columns) FROM log WHERE kind = 2 AND \"index\" > ? AND \"index\" <= ? ORDER BY \"index\"")
+            "SELECT \(LogContents.columns) FROM log WHERE kind = 2 AND \"index\" > ? AND \"index\" <= ? ORDER BY \"index\""
+        )
         try rows.bind(1, Int64(clamping: first.value))
         try rows.bind(2, Int64(clamping: last.value))
         return try rows.mapRows { (row) throws(StorageError) in

@@ -5,9 +5,11 @@ import StorageFiles
 
 /// Creates a separate `log.db` with the identity of an existing one.
 package enum LogCopy {
-    /// Creates a log with the term, the vote and the entries up to `last` of `source`. The checksum chain verifies the copy.
+    /// Creates a log with the term, the vote and the entries up to `last` of `source`. The checksum chain verifies the
+    /// copy.
     ///
-    /// - Parameter start: A committed entry up to which the copy is compacted; nil keeps the compaction point of `source`.
+    /// - Parameter start: A committed entry up to which the copy is compacted; nil keeps the compaction point of
+    ///   `source`.
     package static func make(
         of source: LogContents, after start: ChainLink? = nil, upTo last: Index, to path: String, origin: String,
         progress: ProgressReport?
@@ -39,7 +41,8 @@ package enum LogCopy {
         }
         guard store.tail == expected, expected.position.index == last else {
             throw .corrupted(
-                file: path, location: "table log", reason: "the copy ends at \(store.tail.position.index), not at \(last)")
+                file: path, location: "table log",
+                reason: "the copy ends at \(store.tail.position.index), not at \(last)")
         }
         try store.close()
     }

@@ -6,12 +6,12 @@ import StorageFiles
 
 /// A lower bound of the durable log, kept outside SQLite in `log.db.end`.
 ///
-/// Without its WAL, `log.db` is a valid but older log. The files alone do not show whether the WAL was deleted, which loses
-/// acknowledged writes, or checkpointed and removed by a `sqlite3` shell, which loses nothing. A comparison with this marker
-/// does.
+/// Without its WAL, `log.db` is a valid but older log. The files alone do not show whether the WAL was deleted, which
+/// loses acknowledged writes, or checkpointed and removed by a `sqlite3` shell, which loses nothing. A comparison with
+/// this marker does.
 ///
-/// The marker is overwritten after each commit without an fsync, so it is exact after a process crash and may lag after a power
-/// loss. It is never ahead of the log: before a transaction shortens the log, it is lowered and synced.
+/// The marker is overwritten after each commit without an fsync, so it is exact after a process crash and may lag after
+/// a power loss. It is never ahead of the log: before a transaction shortens the log, it is lowered and synced.
 ///
 /// Format: term, vote, last index, and a CRC32C of the member id and these three; 64 bits each, little-endian.
 package struct LogEndMarker {
@@ -48,18 +48,22 @@ package struct LogEndMarker {
         let lacksVote = state.term == marker.term && state.vote == MemberID.none && marker.vote != MemberID.none
         guard last < marker.last || state.term < marker.term || lacksVote else { return }
         let file = log.connection.path
-        let loss = "the log had reached entry \(marker.last) in term \(marker.term), and ends at \(last) in term \(state.term)"
+        let loss =
+            "the log had reached entry \(marker.last) in term \(marker.term), and ends at \(last) in term \(state.term)"
         let advice = "Put the file back, restore a backup, or remove this member from its cluster and add it again"
         throw .corrupted(
             file: file + "-wal", location: shortLogLocation,
-            reason: "it was removed or truncated, or copied while the member ran, and acknowledged writes or a vote are lost: "
+            reason:
+                "it was removed or truncated, or copied while the member ran, and acknowledged writes or a vote are lost: "
                 + "\(loss). \(advice). "
                 + "For a cluster of one member, \(StorageError.corruptLogRemedy)")
     }
 
     /// Rejects a copy of only the `*.db` files, since nothing tells whether it is complete.
     private static func requireWALOrMarker(of log: String) throws(StorageError) {
-        if FileOperations.exists(LogFiles.endMarkerPath(of: log)) || FileOperations.size(log + "-wal") ?? 0 > 0 { return }
+        if FileOperations.exists(LogFiles.endMarkerPath(of: log)) || FileOperations.size(log + "-wal") ?? 0 > 0 {
+            return
+        }
         throw .corrupted(
             file: log + "-wal", location: shortLogLocation,
             reason:
@@ -105,8 +109,8 @@ package struct LogEndMarker {
 }
 
 extension DataDirectory {
-    /// The stored marker, for a tool that is about to open the log; empty while a server runs, which may shorten the log at any
-    /// time.
+    /// The stored marker, for a tool that is about to open the log; empty while a server runs, which may shorten the
+    /// log at any time.
     package func logEndMarker() throws(StorageError) -> [UInt8] {
         lockHolder == .unlocked ? try LogFiles.readEndMarker(of: log) : []
     }

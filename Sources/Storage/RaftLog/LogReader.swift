@@ -3,8 +3,9 @@ import Raft
 import SQLite
 import StorageFiles
 
-/// Reads `log.db` for replication, concurrently with the log thread that appends, compacts and truncates. Each call reads one
-/// snapshot, and returns nil for an entry that is already compacted or not yet written. Confined to one thread.
+/// Reads `log.db` for replication, concurrently with the log thread that appends, compacts and truncates. Each call
+/// reads one snapshot, and returns nil for an entry that is already compacted or not yet written. Confined to one
+/// thread.
 package final class LogReader {
     private let connection: Connection
     private let selectCompactionPoint: Statement
@@ -16,13 +17,14 @@ package final class LogReader {
         try Migrator.requireKnown(connection, Schema.log)
         selectCompactionPoint = try connection.prepare(RowChecksum.compactionPointSQL)
         selectLink = try connection.prepare(LogContents.linkSQL)
-        selectEntries = try connection.prepare("SELECT \(LogContents.columns) FROM log WHERE \"index\" >= ? ORDER BY \"index\"")
+        selectEntries = try connection.prepare(
+            "SELECT \(LogContents.columns) FROM log WHERE \"index\" >= ? ORDER BY \"index\"")
     }
 
     package func close() { connection.close() }
 
-    /// Up to `count` entries from `first`, with their checksum chain verified. Only the first entry may exceed `bytes`. Nil if
-    /// `first` is not in the log.
+    /// Up to `count` entries from `first`, with their checksum chain verified. Only the first entry may exceed `bytes`.
+    /// Nil if `first` is not in the log.
     package func entries(from first: Index, count: Int, bytes: Int) throws(StorageError) -> [LogEntry]? {
         var entries: [LogEntry] = []
         var remainingBytes = bytes
@@ -35,8 +37,8 @@ package final class LogReader {
         return entries.isEmpty ? nil : entries
     }
 
-    /// The payloads of as many leading `headers` as fit in `bytes`, and at least one. Nil if the log does not hold exactly those
-    /// entries.
+    /// The payloads of as many leading `headers` as fit in `bytes`, and at least one. Nil if the log does not hold
+    /// exactly those entries.
     package func payloads(of headers: ArraySlice<EntryHeader>, bytes: Int) throws(StorageError) -> [EntryPayload]? {
         guard let first = headers.first?.position.index,
             let entries = try entries(from: first, count: headers.count, bytes: bytes)
@@ -60,7 +62,8 @@ package final class LogReader {
         defer { selectEntries.reset() }
         while try selectEntries.step() {
             let expected = link.position.index.next
-            guard let entry = LogContents.entry(selectEntries), entry.index == expected, entry.term >= link.position.term,
+            guard let entry = LogContents.entry(selectEntries), entry.index == expected,
+                entry.term >= link.position.term,
                 selectEntries.integer(13) == Int64(entry.checksum(after: link.checksum))
             else {
                 throw .corrupted(

@@ -20,8 +20,8 @@ package struct ChainLink: Equatable, Sendable {
 
 /// The Raft log and hard state in `log.db`. Every write is durable when it returns.
 ///
-/// Confined to the thread that owns it. A full disk leaves the log as it was before the call. After any other error the owner
-/// must stop, because the contents of the disk are unknown after a failed fsync.
+/// Confined to the thread that owns it. A full disk leaves the log as it was before the call. After any other error the
+/// owner must stop, because the contents of the disk are unknown after a failed fsync.
 package final class LogStore {
     package let connection: Connection
     let frames: FrameCounter
@@ -33,8 +33,8 @@ package final class LogStore {
     private var prefetcher: CheckpointPrefetcher?
     /// Set by the owner as the free space changes.
     package var budget = SpaceBudget.unlimited
-    /// Free space that new entries must leave, because the state database needs it before the log can be compacted. Set by the
-    /// owner.
+    /// Free space that new entries must leave, because the state database needs it before the log can be compacted. Set
+    /// by the owner.
     package var bytesReservedForState = 0
     package let identity: Identity
     package internal(set) var hardState: HardState
@@ -69,7 +69,9 @@ package final class LogStore {
         func hasIdentityRow(_ profile: ConnectionProfile) throws(StorageError) -> Bool {
             let connection = try Connection(path, as: profile)
             defer { connection.close() }
-            guard try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'identity'") ?? 0 > 0
+            guard
+                try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'identity'")
+                    ?? 0 > 0
             else {
                 return false
             }
@@ -129,8 +131,8 @@ package final class LogStore {
         try restartWAL(connection)
     }
 
-    /// Restarts a fully checkpointed WAL with a commit; otherwise the next start would read all of it and append after it. The
-    /// commit must touch a page, or SQLite writes nothing.
+    /// Restarts a fully checkpointed WAL with a commit; otherwise the next start would read all of it and append after
+    /// it. The commit must touch a page, or SQLite writes nothing.
     private static func restartWAL(_ connection: Connection) throws(StorageError) {
         try connection.execute("PRAGMA user_version = \(try connection.integer("PRAGMA user_version") ?? 0)")
     }
@@ -165,16 +167,19 @@ package final class LogStore {
         guard tail.position.index >= compactionPoint.position.index else {
             throw .corrupted(
                 file: path, location: "table log",
-                reason: "the log ends at \(tail.position.index), before its compaction point \(compactionPoint.position.index)")
+                reason:
+                    "the log ends at \(tail.position.index), before its compaction point \(compactionPoint.position.index)"
+            )
         }
         // Detect a truncated file: it lacks more pages than the WAL can hold.
         let pages = try connection.pageCount()
         let pageBytes = frameBytes - 24
         guard pages * pageBytes <= (FileOperations.size(path) ?? 0) + walFrames.committed * pageBytes + 65536 else {
-            throw .corrupted(file: path, location: "the file", reason: "it was truncated; \(StorageError.corruptLogRemedy)")
+            throw .corrupted(
+                file: path, location: "the file", reason: "it was truncated; \(StorageError.corruptLogRemedy)")
         }
-        // Leftovers of an unfinished write must not follow new frames, so restart the WAL in that case. Otherwise the checkpoint
-        // waits until it is due, because running it now would double the start-up time.
+        // Leftovers of an unfinished write must not follow new frames, so restart the WAL in that case. Otherwise the
+        // checkpoint waits until it is due, because running it now would double the start-up time.
         guard framesDropped > 0, FileOperations.hasSpaceToCheckpoint(at: path) else { return }
         do {
             _ = try connection.checkpoint(.restart, timeoutMilliseconds: 200)
@@ -190,7 +195,8 @@ package final class LogStore {
         if stored.count != LogFiles.endMarkerBytes { try endMarker?.reserveSpace() }
     }
 
-    /// Makes `checkpointIfDue` prefetch for the next checkpoint. The owner must then close the log before it opens it again.
+    /// Makes `checkpointIfDue` prefetch for the next checkpoint. The owner must then close the log before it opens it
+    /// again.
     package func startPrefetching() {
         if prefetcher == nil { prefetcher = CheckpointPrefetcher(connection.path, pageBytes: frameBytes - 24) }
     }
@@ -222,8 +228,8 @@ package final class LogStore {
         prefetcher = nil
     }
 
-    /// Saves the hard state, truncates the log and appends `entries`, in one transaction. The entries must directly follow the
-    /// remaining log.
+    /// Saves the hard state, truncates the log and appends `entries`, in one transaction. The entries must directly
+    /// follow the remaining log.
     package func write(
         _ newHardState: HardState?, truncateFrom: Index? = nil, _ entries: [LogEntry]
     ) throws(StorageError) {
@@ -305,7 +311,9 @@ package final class LogStore {
         try limitWALFile()
         let walEnd = connection.walEnd?.position
         if let walEnd { prefetcher?.advance(to: walEnd, of: connection) }
-        guard backlog.isDue(frames.frames, wal: walEnd, every: checkpointFrames) || early && frames.frames < checkpointFrames
+        guard
+            backlog.isDue(frames.frames, wal: walEnd, every: checkpointFrames)
+                || early && frames.frames < checkpointFrames
         else { return }
         Failpoint.hit("log.checkpoint.begin")
         try checkpoint(.passive)
@@ -317,18 +325,20 @@ package final class LogStore {
         return max(1, LogCheckpointPolicy.dueBytes(limit: limit, budget: budget) / frameBytes)
     }
 
-    /// Returns true if the whole WAL is in the database file. A checkpoint that cannot fit is not attempted: it would use up the
-    /// space that compacting the log needs.
+    /// Returns true if the whole WAL is in the database file. A checkpoint that cannot fit is not attempted: it would
+    /// use up the space that compacting the log needs.
     @discardableResult
     func checkpoint(_ mode: Connection.CheckpointMode, timeoutMilliseconds: Int32 = 0) throws(StorageError) -> Bool {
-        if let free = FileOperations.freeBytes(connection.path), try free < connection.checkpointGrowthBytes() { return false }
+        if let free = FileOperations.freeBytes(connection.path), try free < connection.checkpointGrowthBytes() {
+            return false
+        }
         let result = try connection.checkpoint(mode, timeoutMilliseconds: timeoutMilliseconds)
         backlog.recordAttempt(at: frames.frames, every: checkpointFrames, isComplete: result.isComplete)
         return result.isComplete
     }
 
-    /// Checkpoints without restarting the WAL. This works through the open descriptors, so it saves the commits of a WAL that was
-    /// removed, and does no harm if the database file was replaced instead.
+    /// Checkpoints without restarting the WAL. This works through the open descriptors, so it saves the commits of a
+    /// WAL that was removed, and does no harm if the database file was replaced instead.
     package func rescueWAL() throws(StorageError) {
         do { try checkpoint(.passive) } catch { guard error.writeStall != nil else { throw error } }
     }
@@ -339,8 +349,8 @@ package final class LogStore {
         return try shouldVacuum(maxFreePageBytes)
     }
 
-    /// Checkpoints the WAL, truncates it to its limit, and returns free pages to the file system. A step that a reader or a full
-    /// disk prevents is skipped.
+    /// Checkpoints the WAL, truncates it to its limit, and returns free pages to the file system. A step that a reader
+    /// or a full disk prevents is skipped.
     ///
     /// - Parameter maxFreePageBytes: Free pages up to this size are kept for new entries.
     package func reclaimSpace(maxFreePageBytes: Int) throws(StorageError) {
@@ -381,8 +391,9 @@ package final class LogStore {
         walSizeLimit = limit
     }
 
-    /// Rejects entries that would take the space needed for a pending checkpoint of either database. Without that checkpoint no
-    /// space could be reclaimed again, even after the reader that delays it has ended. Votes are never rejected here.
+    /// Rejects entries that would take the space needed for a pending checkpoint of either database. Without that
+    /// checkpoint no space could be reclaimed again, even after the reader that delays it has ended. Votes are never
+    /// rejected here.
     private func requireSpace(forEntryBytes bytes: Int) throws(StorageError) {
         guard bytes > 0, blockedWALBytes > 0 || bytesReservedForState > 0 else { return }
         guard let free = FileOperations.freeBytes(connection.path) else { return }
@@ -419,13 +430,15 @@ package final class LogStore {
 }
 
 extension LogStore {
-    /// Creates the log of an initial member. All initial members write the same entries, so their logs agree before they connect.
+    /// Creates the log of an initial member. All initial members write the same entries, so their logs agree before
+    /// they connect.
     ///
     /// - Parameter members: All initial members, including `identity.member`.
     package static func bootstrap(_ path: String, identity: Identity, members: [Member]) throws(StorageError) {
         let entries = bootstrapEntries(members)
         try create(
-            path, identity: identity, hardState: HardState(term: 1, commit: Index(UInt64(entries.count))), entries: entries)
+            path, identity: identity, hardState: HardState(term: 1, commit: Index(UInt64(entries.count))),
+            entries: entries)
     }
 
     /// One entry per member, ordered by id, in term 1, which never has a leader.
@@ -435,9 +448,11 @@ extension LogStore {
         }
     }
 
-    /// Creates the log of a member that joins a running cluster. It is empty, so the member is not a voter until the leader
-    /// replicates its addition.
-    package static func join(_ path: String, identity: Identity) throws(StorageError) { try create(path, identity: identity) }
+    /// Creates the log of a member that joins a running cluster. It is empty, so the member is not a voter until the
+    /// leader replicates its addition.
+    package static func join(_ path: String, identity: Identity) throws(StorageError) {
+        try create(path, identity: identity)
+    }
 }
 
 extension LogStore {
@@ -445,14 +460,16 @@ extension LogStore {
     package static let compactionStepRows: UInt64 = 2000
     private static let maxBatchRows: UInt64 = 32
 
-    /// Runs one step of log compaction towards `target`, which must be durable in the state database. Returns true when done.
+    /// Runs one step of log compaction towards `target`, which must be durable in the state database. Returns true when
+    /// done.
     ///
-    /// Each step records the new start of the checksum chain in the same transaction, so a crash between steps leaves a shorter
-    /// log and nothing to repair.
+    /// Each step records the new start of the checksum chain in the same transaction, so a crash between steps leaves a
+    /// shorter log and nothing to repair.
     ///
     /// - Parameter shouldStop: Ends the step early. Deleting a row reads all of it, which
     ///   takes milliseconds if it has left the kernel's cache.
-    package func compactStep(upTo target: Index, shouldStop: (_ freedBytes: Int) -> Bool = { _ in false }) throws(StorageError)
+    package func compactStep(upTo target: Index, shouldStop: (_ freedBytes: Int) -> Bool = { _ in false })
+        throws(StorageError)
         -> Bool
     {
         let start = compactionPoint.position.index.value
@@ -467,7 +484,8 @@ extension LogStore {
         try LogStore.recordCompactionPoint(link, connection)
         try deletePrefix.run(with: Int64(bitPattern: end))
         try connection.execute(
-            "DELETE FROM snapshots WHERE \"index\" NOT IN (SELECT \"index\" FROM snapshots ORDER BY \"index\" DESC LIMIT 5)")
+            "DELETE FROM snapshots WHERE \"index\" NOT IN (SELECT \"index\" FROM snapshots ORDER BY \"index\" DESC LIMIT 5)"
+        )
         Failpoint.hit("log.cut.before-commit")
         try connection.execute("COMMIT")
         compactionPoint = link
@@ -493,8 +511,8 @@ extension LogStore {
 
 /// Removes the bytes of compacted entries, which stay in free pages and in the WAL until those are reused.
 extension LogStore {
-    /// The last committed entry from before `time`, or else the compaction point. After a step of the clock, the search may find
-    /// an earlier such entry.
+    /// The last committed entry from before `time`, or else the compaction point. After a step of the clock, the search
+    /// may find an earlier such entry.
     package func lastCommittedIndex(before time: Int64) throws(StorageError) -> Index {
         var low = compactionPoint.position.index.value
         var high = min(committed, tail.position.index).value
@@ -537,11 +555,13 @@ extension LogStore {
     private func emptyWAL(reserving bytes: Int) throws(StorageError) -> Bool {
         let wal = connection.path + "-wal"
         guard try checkpoint(.truncate, timeoutMilliseconds: 50), FileOperations.size(wal) == 0 else { return false }
-        // The next commit extends the file with zeros. If a power loss undid the truncation, they would corrupt the old frames.
+        // The next commit extends the file with zeros. If a power loss undid the truncation, they would corrupt the old
+        // frames.
         try FileOperations.synchronize(wal)
         Failpoint.hit("log.erase.after-truncate")
         try LogStore.restartWAL(connection)
-        // On a full disk, votes and compactions have only this space. If it cannot be reserved, the WAL grows with its commits.
+        // On a full disk, votes and compactions have only this space. If it cannot be reserved, the WAL grows with its
+        // commits.
         let descriptor = open(wal, O_RDWR | O_CLOEXEC)
         if descriptor >= 0 {
             _ = posix_fallocate(descriptor, 0, off_t(bytes))
@@ -559,18 +579,22 @@ extension LogStore {
     }
 
     /// The installation that was begun but not finished, if any.
-    package func pendingInstallation() throws(StorageError) -> Installation? { try LogContents(connection).pendingInstallation() }
+    package func pendingInstallation() throws(StorageError) -> Installation? {
+        try LogContents(connection).pendingInstallation()
+    }
 
-    /// Deletes all entries, continues the log after the snapshot, and records the pending swap, in one durable transaction.
+    /// Deletes all entries, continues the log after the snapshot, and records the pending swap, in one durable
+    /// transaction.
     ///
-    /// No entry that other members rely on is lost: the Raft core installs only a committed snapshot whose position is not in its
-    /// log.
+    /// No entry that other members rely on is lost: the Raft core installs only a committed snapshot whose position is
+    /// not in its log.
     package func beginInstall(at link: ChainLink, stateHash: String) throws(StorageError) {
         guard link.position.index > committed else {
             throw .corrupted(
                 file: connection.path, location: "table snapshots",
                 reason:
-                    "cannot install a snapshot at entry \(link.position.index): entries up to \(committed) are already committed")
+                    "cannot install a snapshot at entry \(link.position.index): entries up to \(committed) are already committed"
+            )
         }
         var state = hardState
         state.term = max(state.term, link.position.term)
@@ -621,8 +645,8 @@ package struct LogChange: Sendable {
 }
 
 extension LogStore {
-    /// Throws if the entry at `first` is committed. It may already be applied on some member, so removing it would be a protocol
-    /// violation after which nothing can be trusted.
+    /// Throws if the entry at `first` is committed. It may already be applied on some member, so removing it would be a
+    /// protocol violation after which nothing can be trusted.
     private func requireUncommitted(_ first: Index) throws(StorageError) {
         let lastCommitted = max(committed, compactionPoint.position.index)
         guard first > lastCommitted else {
@@ -640,7 +664,8 @@ extension LogStore {
         if last == compactionPoint.position.index { return compactionPoint }
         try selectLink.bind(1, Int64(bitPattern: last.value))
         guard let link = try selectLink.firstLink() else {
-            throw .corrupted(file: connection.path, location: "table log, index \(last)", reason: "the entry is missing")
+            throw .corrupted(
+                file: connection.path, location: "table log, index \(last)", reason: "the entry is missing")
         }
         return link
     }
@@ -648,8 +673,8 @@ extension LogStore {
 
 /// The size limits of the log's WAL, in bytes.
 package enum LogCheckpointPolicy {
-    /// The WAL is preallocated to this size when the log is created, and is normally checkpointed before it grows: a commit that
-    /// extends the file waits for the disk twice.
+    /// The WAL is preallocated to this size when the log is created, and is normally checkpointed before it grows: a
+    /// commit that extends the file waits for the disk twice.
     static let preallocatedBytes = 8 << 20
 
     /// The WAL size at which a checkpoint is due, and the interval between attempts while a reader blocks it.

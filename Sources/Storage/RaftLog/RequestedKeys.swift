@@ -3,13 +3,15 @@ import History
 import MVCC
 
 extension EntryPayload {
-    /// The keys that the request names for a change, in all branches of a transaction. Only applying it shows which of them it
-    /// changes, and which keys an expiry or a lease revocation removes.
+    /// The keys that the request names for a change, in all branches of a transaction. Only applying it shows which of
+    /// them it changes, and which keys an expiry or a lease revocation removes.
     package var requestedKeys: [KeySelection] {
         if let command = CommandCodec.decode(self) {
             guard command.operation != .expire else { return [] }
             let isSubtree = command.operation == .createInOrder || command.operation == .delete && command.isRecursive
-            return [isSubtree ? KeySelection(subtree: command.path.bytes) : KeySelection(.v2, KeyRange(command.path.bytes))]
+            return [
+                isSubtree ? KeySelection(subtree: command.path.bytes) : KeySelection(.v2, KeyRange(command.path.bytes))
+            ]
         }
         return operations.compactMap { operation in
             switch operation {

@@ -5,8 +5,8 @@ import StorageFiles
 
 /// Checksums for the two rows of `log.db` that the entry chain does not cover: the hard state and the compaction point.
 ///
-/// A term or vote that is misread, or read as empty, would permit a second vote in one term. So any mismatch counts as corruption
-/// and stops the reader.
+/// A term or vote that is misread, or read as empty, would permit a second vote in one term. So any mismatch counts as
+/// corruption and stops the reader.
 enum RowChecksum {
     static func of(_ state: HardState) -> UInt32 { of(state.term.value, state.vote.value, state.commit.value) }
 
@@ -39,7 +39,8 @@ enum RowChecksum {
         if row.isNull(3) || row.integer(3) != Int64(of(state)) {
             throw corruption(
                 ", checksum",
-                "it does not match term \(state.term), vote \"\(text)\" and commit \(state.commit): the row was modified")
+                "it does not match term \(state.term), vote \"\(text)\" and commit \(state.commit): the row was modified"
+            )
         }
         return state
     }
@@ -60,7 +61,8 @@ enum RowChecksum {
             throw .corrupted(
                 file: file, location: "table snapshots, index \(link.position.index)",
                 reason:
-                    "its checksum does not match term \(link.position.term) and chain checksum \(checksum): the row was modified")
+                    "its checksum does not match term \(link.position.term) and chain checksum \(checksum): the row was modified"
+            )
         }
         return link
     }

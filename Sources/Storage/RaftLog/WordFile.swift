@@ -12,7 +12,9 @@ final class WordFile {
 
     static func words(of bytes: [UInt8]) -> [UInt64] {
         (0..<bytes.count / 8).map { number in
-            bytes.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(fromByteOffset: number * 8, as: UInt64.self)) }
+            bytes.withUnsafeBytes {
+                UInt64(littleEndian: $0.loadUnaligned(fromByteOffset: number * 8, as: UInt64.self))
+            }
         }
     }
 

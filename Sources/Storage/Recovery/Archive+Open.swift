@@ -6,7 +6,8 @@ import StorageFiles
 
 extension Archive {
     /// Like `init`, but explains why a path is no archive.
-    package static func require(_ path: String, source: ArchiveSource = ArchiveSource()) throws(StorageError) -> Archive {
+    package static func require(_ path: String, source: ArchiveSource = ArchiveSource()) throws(StorageError) -> Archive
+    {
         guard source.isRemote || access(path, R_OK) == 0 else {
             throw .failed("\(path): \(FileOperations.errorText(errno))")
         }
@@ -48,10 +49,13 @@ extension Archive {
 extension ArchivedTimeline {
     /// One of the ignored files may be the end of the archive.
     var ignoredFileNotices: [String] {
-        ignoredNames.map { "\(directory)/\($0) is ignored, because it does not have the name of a segment or a base snapshot" }
+        ignoredNames.map {
+            "\(directory)/\($0) is ignored, because it does not have the name of a segment or a base snapshot"
+        }
     }
 
-    /// Opens the files for a query. If they have a defect, it opens all, so that the query's error describes the whole archive.
+    /// Opens the files for a query. If they have a defect, it opens all, so that the query's error describes the whole
+    /// archive.
     func open(for scope: StoreView.Scope, progress: ProgressReport?) throws(StorageError) -> HistoryDirectory {
         let (moments, withBases): ([Moment], Bool) =
             switch scope {
@@ -66,7 +70,8 @@ extension ArchivedTimeline {
                 if withBases { try openFromBase(start...end, progress: progress) } else {
                     try open(start...end, withBases: false, progress: progress)
                 }
-            if part.unreadable.isEmpty, part.windows.contains(where: { $0.contains(start) && (end == .max || $0.contains(end)) })
+            if part.unreadable.isEmpty,
+                part.windows.contains(where: { $0.contains(start) && (end == .max || $0.contains(end)) })
             {
                 return part
             }

@@ -5,7 +5,8 @@ import StateStore
 import StateTransfer
 import StorageFiles
 
-/// A point-in-time restore from an archive. Creating it only chooses the state, so that the operator can see that first.
+/// A point-in-time restore from an archive. Creating it only chooses the state, so that the operator can see that
+/// first.
 package struct ArchiveRestore {
     package struct Report: Sendable {
         package let directory: String
@@ -56,7 +57,8 @@ package struct ArchiveRestore {
         isBumpRaised = bump == nil && self.bump != Self.defaultBump(from: target, past: [newest])
     }
 
-    /// Rejects a default bump that the other members of the new cluster may not get too, since they would then reject each other.
+    /// Rejects a default bump that the other members of the new cluster may not get too, since they would then reject
+    /// each other.
     ///
     /// The timeline that has raised it may be that of a member which was restored a minute ago, and started.
     package func requireSharedBump(for member: Restore) throws(StorageError) {
@@ -82,7 +84,8 @@ package struct ArchiveRestore {
         do throws(StorageError) {
             let outline = try files.outline()
             defects =
-                outline.unreadable.map { "not used: \($0.error)" } + outline.gaps.map { "the archive has a gap: \($0.text)" }
+                outline.unreadable.map { "not used: \($0.error)" }
+                + outline.gaps.map { "the archive has a gap: \($0.text)" }
             if !outline.gaps.isEmpty { defects.append(HistoryDirectory.Gap.remedy) }
         } catch { defects = [error.description] }
         return defects + files.ignoredFileNotices + unreadableTimelines + files.freshnessNotices
@@ -97,10 +100,12 @@ package struct ArchiveRestore {
     }
 
     /// Goes back to an earlier base snapshot if the last one proves to be corrupt.
-    private func replay(_ history: HistoryDirectory, into path: String, _ progress: ProgressReport?) throws(StorageError)
+    private func replay(_ history: HistoryDirectory, into path: String, _ progress: ProgressReport?)
+        throws(StorageError)
         -> HistoryReplay.Report
     {
-        do { return try HistoryReplay(history: history, progress: progress).run(upTo: target.index, into: path) } catch {
+        do { return try HistoryReplay(history: history, progress: progress).run(upTo: target.index, into: path) } catch
+        {
             guard case .corrupted(let file, _, _) = error, let base = history.bases.first(where: { $0.path == file }),
                 files.exclude(base.file, because: error), let earlier = try? openFiles(progress: progress)
             else { throw error }
@@ -111,7 +116,8 @@ package struct ArchiveRestore {
     }
 
     /// - Parameter member: The member to create. Its `indexBump` is replaced with `bump`.
-    package func run(as member: Restore, with builder: DirectoryBuilder, progress: ProgressReport? = nil) throws(StorageError)
+    package func run(as member: Restore, with builder: DirectoryBuilder, progress: ProgressReport? = nil)
+        throws(StorageError)
         -> Report
     {
         try requireSharedBump(for: member)
@@ -123,7 +129,8 @@ package struct ArchiveRestore {
                 let replayed = try replay(history, into: directory.stateDatabase, progress)
                 Failpoint.hit("restore.replayed")
                 guard StateMark(replayed.state).position == target else {
-                    throw .rejected("\(history.path) changed during the restore; run etcliteutl verify on it, and try again")
+                    throw .rejected(
+                        "\(history.path) changed during the restore; run etcliteutl verify on it, and try again")
                 }
                 let reader = try StateReader(path: directory.stateDatabase, as: .immutable)
                 let voters = try reader.configuration().voters.count
@@ -132,7 +139,8 @@ package struct ArchiveRestore {
                     try ExcludedPrefixes.notices(forFile: directory.stateDatabase)
                     + member.membershipNotices(votersOfSource: voters)
                 let description = "restored from the archive of timeline \(timeline) at index \(target.index)"
-                let options = try member.options(for: Restore.Origin(replayed.state, of: timeline, description: description))
+                let options = try member.options(
+                    for: Restore.Origin(replayed.state, of: timeline, description: description))
                 _ = try BackupFile.startCluster(in: directory, from: history.path, as: options)
                 return Report(directory: builder.path, identity: options.identity, replay: replayed, notices: notices)
             }, beforeRename: { Failpoint.hit("restore.before-rename") })
@@ -174,14 +182,16 @@ extension HistoryExtent {
 
     fileprivate func requireRestorable(_ position: HistoryPosition) throws(StorageError) {
         guard restorable.contains(where: { $0.contains(position.index) }) else {
-            throw rejection("\(position.label) cannot be restored, because no base snapshot is followed by all entries up to it")
+            throw rejection(
+                "\(position.label) cannot be restored, because no base snapshot is followed by all entries up to it")
         }
         guard position.index > 0 else { throw rejection("the first entry has index 1") }
     }
 
     /// An error that says what the archive lacks, and what it can restore.
     fileprivate func rejection(_ problem: String) -> StorageError {
-        let facts = gaps.map { "gap: \($0.text)" } + unreadable.map(\.error.description) + ["restorable: \(restorableText)"]
+        let facts =
+            gaps.map { "gap: \($0.text)" } + unreadable.map(\.error.description) + ["restorable: \(restorableText)"]
         // A file that is too new or too large may be intact, so an earlier state would lose writes for no reason.
         if let newer = unreadable.map(\.error).first(where: \.isNewerFormat) {
             return .rejected("\(path): \(problem)\n  restorable with this release: \(restorableText)\n\(newer)")

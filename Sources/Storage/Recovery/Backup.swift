@@ -11,7 +11,8 @@ package enum Backup {
     /// - Parameter onOmittedTail: Called when the log has entries that the backup does not include.
     /// - Parameter warn: Called with each reason why the backup may lack acknowledged writes.
     package static func make(
-        of path: String, to file: String, progress: ProgressReport? = nil, onOmittedTail: (UncommittedTail) -> Void = { _ in },
+        of path: String, to file: String, progress: ProgressReport? = nil,
+        onOmittedTail: (UncommittedTail) -> Void = { _ in },
         warn: (String) -> Void = { _ in }
     ) throws(StorageError) -> CopyManifest {
         let directory = try ReadOnlyOpen.directory(path)
@@ -28,9 +29,10 @@ package enum Backup {
         return manifest
     }
 
-    /// Creates a backup from `tree.db` alone, for a directory whose log is unreadable. The latest changes may be missing; the
-    /// manifest records the applied index.
-    package static func make(ofStateIn path: String, to file: String, progress: ProgressReport? = nil) throws(StorageError)
+    /// Creates a backup from `tree.db` alone, for a directory whose log is unreadable. The latest changes may be
+    /// missing; the manifest records the applied index.
+    package static func make(ofStateIn path: String, to file: String, progress: ProgressReport? = nil)
+        throws(StorageError)
         -> CopyManifest
     {
         let directory = try ReadOnlyOpen.directory(path)
@@ -81,7 +83,8 @@ package final class IncomingBackup {
 
     package func append(_ bytes: [UInt8]) throws(StorageError) {
         do { try file.append(bytes) } catch {
-            throw .failed("\(error); the backup needs about as much space as tree.db, so free some or choose another disk")
+            throw .failed(
+                "\(error); the backup needs about as much space as tree.db, so free some or choose another disk")
         }
     }
 

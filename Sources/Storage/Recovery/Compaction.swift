@@ -5,7 +5,8 @@ import StateStore
 import StateTransfer
 import StorageFiles
 
-/// Offline compaction: copies a data directory with the same identity, state and history, but without the applied log entries.
+/// Offline compaction: copies a data directory with the same identity, state and history, but without the applied log
+/// entries.
 package enum Compaction {
     package struct Report: Sendable {
         package let directory: String
@@ -22,8 +23,8 @@ package enum Compaction {
 
     /// Applies the log up to the commit index and compacts it there.
     ///
-    /// Later entries, the term and the vote are copied unchanged, because only the cluster can decide whether those entries
-    /// commit. The state hash is computed in both the source and the copy.
+    /// Later entries, the term and the vote are copied unchanged, because only the cluster can decide whether those
+    /// entries commit. The state hash is computed in both the source and the copy.
     package static func run(
         _ path: String, into new: String, progress: ProgressReport? = nil
     ) throws(StorageError) -> Report {
@@ -35,7 +36,9 @@ package enum Compaction {
         let built = try DirectoryBuilder(new).build(
             { (target: DataDirectory) throws(StorageError) in
                 try source.log.requireConfirmed(upTo: source.committed, in: directory)
-                let before = try StateSummary(source.stateReader) { progress?("reading the state database", UInt64($0), nil) }
+                let before = try StateSummary(source.stateReader) {
+                    progress?("reading the state database", UInt64($0), nil)
+                }
                 try before.require(source.stateReader.state(), file: directory.stateDatabase)
                 let expected = try source.currentState(progress).state
                 progress?("copying the state database", 0, nil)
@@ -71,8 +74,9 @@ package enum Compaction {
 
     private static func totalSize(_ path: String) -> Int {
         let directory = DataDirectory(path: path)
-        return [directory.log, directory.log + "-wal", directory.stateDatabase, directory.stateDatabase + "-wal"].reduce(0) {
-            $0 + (FileOperations.size($1) ?? 0)
-        }
+        return [directory.log, directory.log + "-wal", directory.stateDatabase, directory.stateDatabase + "-wal"]
+            .reduce(0) {
+                $0 + (FileOperations.size($1) ?? 0)
+            }
     }
 }

@@ -3,7 +3,8 @@ import StateStore
 import StateTransfer
 import StorageFiles
 
-/// Returns the free pages of a stopped member's state database to the file system and erases its deleted rows, in place.
+/// Returns the free pages of a stopped member's state database to the file system and erases its deleted rows, in
+/// place.
 package enum Defragmentation {
     /// - Returns: The sizes of the file in bytes; nil if the server has a crash or corruption to recover from first.
     package static func run(_ path: String) throws(StorageError) -> (before: Int, after: Int)? {
@@ -29,14 +30,17 @@ package enum Defragmentation {
             while progress == .advanced { progress = try pass.step() }
             try tree.close()
             guard progress == .complete else {
-                throw .rejected("deleted values remain in \(directory.stateDatabase); close its readers, or free some space")
+                throw .rejected(
+                    "deleted values remain in \(directory.stateDatabase); close its readers, or free some space")
             }
             return (before, FileOperations.size(directory.stateDatabase) ?? 0)
         }
     }
 
     /// Root acts as the server's user, who could not open the marker and lock files that root created.
-    private static func asOwner<Value>(of path: String, _ body: () throws(StorageError) -> Value) throws(StorageError) -> Value {
+    private static func asOwner<Value>(of path: String, _ body: () throws(StorageError) -> Value) throws(StorageError)
+        -> Value
+    {
         var owner = stat()
         guard geteuid() == 0, stat(path, &owner) == 0, owner.st_uid != 0 else { return try body() }
         let group = getegid()

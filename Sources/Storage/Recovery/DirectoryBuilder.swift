@@ -4,11 +4,12 @@ import StateStore
 import StateTransfer
 import StorageFiles
 
-/// Creates a member atomically: builds it in a work directory, runs the server's startup checks, fsyncs it, and renames it.
+/// Creates a member atomically: builds it in a work directory, runs the server's startup checks, fsyncs it, and renames
+/// it.
 ///
-/// A new data directory is built as `NAME.partial`. An existing one may be a mount point, or have a parent that is not writable, so
-/// it is never replaced: the work directory is `NAME/member.partial`, and only `member` moves out of it. A crash leaves the work
-/// directory, which the next attempt clears. The end of the builder's lifetime removes it.
+/// A new data directory is built as `NAME.partial`. An existing one may be a mount point, or have a parent that is not
+/// writable, so it is never replaced: the work directory is `NAME/member.partial`, and only `member` moves out of it. A
+/// crash leaves the work directory, which the next attempt clears. The end of the builder's lifetime removes it.
 package final class DirectoryBuilder {
     package let path: String
     private let partial: DataDirectory
@@ -111,14 +112,17 @@ package final class DirectoryBuilder {
         // The previous holder of the lock may have just renamed or removed the directory that was opened.
         var status = stat()
         var named = stat()
-        guard isFree, fstat(opened, &status) == 0, lstat(partial.path, &named) == 0, status.st_ino == named.st_ino else {
+        guard isFree, fstat(opened, &status) == 0, lstat(partial.path, &named) == 0, status.st_ino == named.st_ino
+        else {
             close(opened)
             throw .rejected("another command is creating \(path); wait until it has finished")
         }
         let names = FileOperations.names(in: partial.path)
-        // A lock file means that a server has used this directory. Without `scratch`, it is a finished one of that name.
+        // A lock file means that a server has used this directory. Without `scratch`, it is a finished one of that
+        // name.
         let isUnfinished = isInPlace || names.isEmpty || names.contains("scratch")
-        guard isUnfinished, names.allSatisfy(["member", "scratch"].contains), !FileOperations.exists(partial.lockFile) else {
+        guard isUnfinished, names.allSatisfy(["member", "scratch"].contains), !FileOperations.exists(partial.lockFile)
+        else {
             close(opened)
             throw .rejected("\(partial.path) exists and contains unrelated files; move it away and retry")
         }
@@ -139,7 +143,8 @@ package final class DirectoryBuilder {
         try log.close()
     }
 
-    /// When root builds in the service user's directory, gives the files to that user, whose server could not open them otherwise.
+    /// When root builds in the service user's directory, gives the files to that user, whose server could not open them
+    /// otherwise.
     private func adoptOwnerOfDirectory() throws(StorageError) {
         var owner = stat()
         guard isInPlace, geteuid() == 0, let descriptor, stat(path, &owner) == 0, owner.st_uid != 0 else { return }

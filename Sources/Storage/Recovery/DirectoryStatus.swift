@@ -92,14 +92,17 @@ package struct DirectoryStatus: Sendable {
         (nodes, directories) = try DirectoryStatus.countNodes(reader, current)
         events = UInt64(current.eventWindow.count)
         (logSchema, treeSchema) = try reader.schemas()
-        files = [directory.log, directory.log + "-wal", directory.stateDatabase, directory.stateDatabase + "-wal"].compactMap {
-            file in
-            FileOperations.size(file).map { File(name: String(file.dropFirst(directory.path.count + 1)), bytes: $0) }
-        }
+        files = [directory.log, directory.log + "-wal", directory.stateDatabase, directory.stateDatabase + "-wal"]
+            .compactMap {
+                file in
+                FileOperations.size(file).map {
+                    File(name: String(file.dropFirst(directory.path.count + 1)), bytes: $0)
+                }
+            }
     }
 
-    /// Counts v2 nodes and directories. SQLite counts them if the write buffer is empty; otherwise a scan merges the stored nodes
-    /// with the buffered changes.
+    /// Counts v2 nodes and directories. SQLite counts them if the write buffer is empty; otherwise a scan merges the
+    /// stored nodes with the buffered changes.
     private static func countNodes(
         _ reader: DirectoryReader, _ current: StateMachine
     ) throws(StorageError) -> (UInt64, UInt64) {

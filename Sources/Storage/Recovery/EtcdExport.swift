@@ -20,8 +20,12 @@ package enum EtcdExport {
     /// - Parameters:
     ///   - source: A backup or a data directory. A server may be running on the directory.
     ///   - path: The snapshot to create, which must not exist.
-    package static func run(_ source: String, to path: String, progress: ProgressReport? = nil) throws(StorageError) -> Report {
-        guard !EtcdImport.isEtcdData(source) else { throw .rejected("\(source) is already an etcd snapshot or data directory") }
+    package static func run(_ source: String, to path: String, progress: ProgressReport? = nil) throws(StorageError)
+        -> Report
+    {
+        guard !EtcdImport.isEtcdData(source) else {
+            throw .rejected("\(source) is already an etcd snapshot or data directory")
+        }
         let staged = try StagedFile(for: path)
         defer { withExtendedLifetime(staged) {} }
         let (backup, manifest): (String, CopyManifest)
@@ -46,7 +50,9 @@ package enum EtcdExport {
     ///
     /// - Parameter descriptor: An empty file.
     /// - Returns: Warnings for the operator.
-    package static func convert(backup: String, to descriptor: Int32, isCancelled: () -> Bool) throws(StorageError) -> [String] {
+    package static func convert(backup: String, to descriptor: Int32, isCancelled: () -> Bool) throws(StorageError)
+        -> [String]
+    {
         let revisions = try BackupRevisions(backup: backup)
         try writeDatabase(revisions, to: descriptor, named: "the snapshot") { () throws(StorageError) in
             if isCancelled() { throw .failed("the snapshot was cancelled") }
@@ -59,18 +65,22 @@ package enum EtcdExport {
         var notices: [String] = []
         if revisions.hasV2Keys {
             notices.append(
-                "the v2 keys are not included, because etcd's snapshots cannot hold them; use `etcliteutl backup` for those")
+                "the v2 keys are not included, because etcd's snapshots cannot hold them; use `etcliteutl backup` for those"
+            )
         }
         if revisions.access.v2.isEnabled {
             notices.append(
                 "the v2 users and roles are not included, because etcd's snapshots cannot hold them"
-                    + (revisions.access.v3.isEnabled ? "" : ", so a cluster restored from it has no authentication at all")
+                    + (revisions.access.v3.isEnabled
+                        ? "" : ", so a cluster restored from it has no authentication at all")
                     + "; set up authentication again before clients can reach the restored cluster")
         }
         return notices
     }
 
-    private static func write(_ revisions: BackupRevisions, to path: String, _ progress: ProgressReport?) throws(StorageError) {
+    private static func write(_ revisions: BackupRevisions, to path: String, _ progress: ProgressReport?)
+        throws(StorageError)
+    {
         let descriptor = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw .failed("cannot create \(path): \(FileOperations.errorText(errno))") }
         defer { close(descriptor) }
@@ -87,9 +97,12 @@ package enum EtcdExport {
     }
 
     private static func writeDatabase(
-        _ revisions: BackupRevisions, to descriptor: Int32, named name: String, beforeChange: () throws(StorageError) -> Void
+        _ revisions: BackupRevisions, to descriptor: Int32, named name: String,
+        beforeChange: () throws(StorageError) -> Void
     ) throws(StorageError) {
-        func append(_ bytes: [UInt8]) throws(StorageError) { try FileOperations.writeAll(bytes[...], to: descriptor, name: name) }
+        func append(_ bytes: [UInt8]) throws(StorageError) {
+            try FileOperations.writeAll(bytes[...], to: descriptor, name: name)
+        }
         var snapshot = try SnapshotWriter(auth: revisions.access.v3)
         try revisions.forEachChange { (state, isDeletion) throws(StorageError) in
             try beforeChange()
@@ -102,6 +115,8 @@ package enum EtcdExport {
     }
 
     private static func seek(_ descriptor: Int32, to whence: Int32, named name: String) throws(StorageError) {
-        guard lseek(descriptor, 0, whence) >= 0 else { throw .failed("cannot write \(name): \(FileOperations.errorText(errno))") }
+        guard lseek(descriptor, 0, whence) >= 0 else {
+            throw .failed("cannot write \(name): \(FileOperations.errorText(errno))")
+        }
     }
 }

@@ -12,7 +12,8 @@ import V2Store
 ///
 /// A data directory provides both stores; a snapshot provides only the v3 store.
 ///
-/// The members of one cluster can have different hashes of the same v3 password: up to etcd 3.4, each chose its own salt.
+/// The members of one cluster can have different hashes of the same v3 password: up to etcd 3.4, each chose its own
+/// salt.
 struct EtcdImport {
     let database: MVCCDatabase?
     let snapshot: LatestSnapshot?
@@ -52,7 +53,9 @@ struct EtcdImport {
 
     /// The index and term of the entry that precedes those of `log`.
     private var logStart: (index: UInt64, term: UInt64) {
-        Self.membershipSource(database, snapshot).map { ($0.applied, $0.term) } ?? (snapshot?.index ?? 0, snapshot?.term ?? 0)
+        Self.membershipSource(database, snapshot).map { ($0.applied, $0.term) } ?? (
+            snapshot?.index ?? 0, snapshot?.term ?? 0
+        )
     }
 
     private func addMembersOfDatabase(to systemKeys: inout V2SystemKeys) throws(StorageError) {
@@ -63,7 +66,9 @@ struct EtcdImport {
     }
 
     /// Opens the v3 database. Returns nil if the etcd member never served the v3 API.
-    private static func database(in directory: String, for snapshot: LatestSnapshot) throws(StorageError) -> MVCCDatabase? {
+    private static func database(in directory: String, for snapshot: LatestSnapshot) throws(StorageError)
+        -> MVCCDatabase?
+    {
         guard FileOperations.exists(directory + "/db") else { return nil }
         let database = try MVCCDatabase(directory + "/db")
         guard database.applied < snapshot.index else { return database }
@@ -138,16 +143,18 @@ struct EtcdImport {
         }
         let alarms = replay?.alarms.raised ?? []
         if alarms.contains(where: { $0.kind == .noSpace }) {
-            notices.append("etcd's NOSPACE alarm is not imported; if it is raised again, raise or remove --quota-backend-bytes")
+            notices.append(
+                "etcd's NOSPACE alarm is not imported; if it is raised again, raise or remove --quota-backend-bytes")
         }
         let member = log.map { systemKeys.member($0.node) }
         return Outcome(
             owner: log?.node, name: member?.name, peerURLs: member?.peerURLs ?? [], memberCount: systemKeys.memberCount,
-            notices: notices, corruptMembers: alarms.filter { $0.kind == .corrupt }.map(\.member).sorted(), endHash: endHash)
+            notices: notices, corruptMembers: alarms.filter { $0.kind == .corrupt }.map(\.member).sorted(),
+            endHash: endHash)
     }
 
-    /// Applies the entries that are known to be committed, as etcd does at startup. etcd persists its v2 store only in snapshots,
-    /// and its v3 store may lack the last writes before a crash.
+    /// Applies the entries that are known to be committed, as etcd does at startup. etcd persists its v2 store only in
+    /// snapshots, and its v3 store may lack the last writes before a crash.
     ///
     /// - Parameter applied: The last entry that either store contains. Advances as entries are applied.
     private func applyCommitted(
@@ -161,12 +168,15 @@ struct EtcdImport {
             guard position.index <= committed || systemKeys.isOnlyVoter(log.node) else {
                 return try requireNoAuthChange(in: log, from: offset)
             }
-            applied = LogPosition(index: max(applied.index, Index(position.index)), term: max(applied.term, Term(position.term)))
+            applied = LogPosition(
+                index: max(applied.index, Index(position.index)), term: max(applied.term, Term(position.term)))
             let (index, effect) = try log.effect(of: offset)
             switch effect {
             case .v2(let command, let time):
                 // Since version 3.5, etcd rejects a TTL update of a directory.
-                if command.operation == .update, systemKeys.isVersion35OrLater, try new.isDirectory(command.path) { continue }
+                if command.operation == .update, systemKeys.isVersion35OrLater, try new.isDirectory(command.path) {
+                    continue
+                }
                 try new.apply(command, at: time)
             case .v2System(let commands):
                 for command in commands where systemKeys.apply(command, at: new.tree.index) { new.skipIndex() }
@@ -231,13 +241,15 @@ struct EtcdImport {
         var everyone = systemKeys.members
         for offset in 0..<log.count {
             let (index, effect) = try log.effect(of: offset)
-            if case .v2System(let commands) = effect { for command in commands { _ = systemKeys.apply(command, at: 0) } }
+            if case .v2System(let commands) = effect {
+                for command in commands { _ = systemKeys.apply(command, at: 0) }
+            }
             guard case .membership(let change) = effect else { continue }
             for command in try commands(for: change, systemKeys) { _ = systemKeys.apply(command, at: 0) }
             if index <= committed {
                 voterSets = []
                 everyone = []
-             }
+            }
             voterSets.append(systemKeys.voters)
             everyone += systemKeys.members
         }
@@ -248,15 +260,21 @@ struct EtcdImport {
         }
         let last = log.count > 0 ? log.position(of: log.count - 1) : logStart
         guard max(last.index, last.term, committed, log.term) < UInt64(Int64.max) / 2 else {
-            throw .corrupted(file: "etcd's WAL", location: "its last entry", reason: "the index or term is out of range")
+            throw .corrupted(
+                file: "etcd's WAL", location: "its last entry", reason: "the index or term is out of range")
         }
         let summary = ImportVote.Log(
-            lastTerm: last.term, lastIndex: last.index, committed: committed, applied: database?.applied ?? 0, term: log.term,
+            lastTerm: last.term, lastIndex: last.index, committed: committed, applied: database?.applied ?? 0,
+            term: log.term,
             voterSets: voterSets, peers: peers)
-        return (ImportVote(cluster: log.cluster, member: log.node, log: summary, memberIDs: members.map(\.id.value)), systemKeys)
+        return (
+            ImportVote(cluster: log.cluster, member: log.node, log: summary, memberIDs: members.map(\.id.value)),
+            systemKeys
+        )
     }
 
-    /// Hashes the revision, the users and the roles. Passwords are left out, because their salts may differ between members.
+    /// Hashes the revision, the users and the roles. Passwords are left out, because their salts may differ between
+    /// members.
     private static func hash(revision: Int64, auth: V3AuthStore) -> UInt64 {
         var records = ["\(revision) \(auth.isEnabled)"]
         for user in auth.users { records += ["user \(user.name)"] + user.roles.map { "user \(user.name) \($0)" } }

@@ -29,9 +29,10 @@ struct EtcdLogReplay {
         if !isRejected, try wasAllowed(command, requester, new) { try new.apply(command) }
     }
 
-    /// etcd's rules became stricter over time. A request is applied if it passes the strictest, and skipped if it fails the most
-    /// lenient.
-    private func wasAllowed(_ command: MVCCCommand, _ requester: LoggedRequester, _ new: StateImport) throws(StorageError) -> Bool
+    /// etcd's rules became stricter over time. A request is applied if it passes the strictest, and skipped if it fails
+    /// the most lenient.
+    private func wasAllowed(_ command: MVCCCommand, _ requester: LoggedRequester, _ new: StateImport)
+        throws(StorageError) -> Bool
     {
         guard auth.isEnabled else { return true }
         let isCurrent = requester.authRevision >= auth.revision
@@ -59,7 +60,8 @@ struct EtcdLogReplay {
         case .range: []
         case .put(let request): [KeyRange(request.key)]
         case .delete(let request): [request.range]
-        case .txn(let txn): isNested ? [] : (txn.success + txn.failure).flatMap { unnestedWrites(of: $0, isNested: true) }
+        case .txn(let txn):
+            isNested ? [] : (txn.success + txn.failure).flatMap { unnestedWrites(of: $0, isNested: true) }
         }
     }
 
@@ -72,9 +74,9 @@ struct EtcdLogReplay {
 
 /// The alarms under which etcd applied the entries after its database's consistent index.
 ///
-/// Up to etcd 3.4, that index advances only with a change of keys, so the stored alarms may be those of a later entry. If one
-/// was raised later, that does no harm: the entries before it changed no key. If one was disarmed later, only the log shows that
-/// it rejected them.
+/// Up to etcd 3.4, that index advances only with a change of keys, so the stored alarms may be those of a later entry.
+/// If one was raised later, that does no harm: the entries before it changed no key. If one was disarmed later, only
+/// the log shows that it rejected them.
 struct EtcdAlarmReplay {
     private(set) var raised: Set<EtcdAlarm>
     /// Alarms that may or may not be in force.
@@ -107,7 +109,8 @@ struct EtcdAlarmReplay {
 
     /// Whether an alarm rejected the command; nil if the files do not tell.
     ///
-    /// The size of the database does not matter: etcd applies the write that exceeds the quota, although it responds with an error.
+    /// The size of the database does not matter: etcd applies the write that exceeds the quota, although it responds
+    /// with an error.
     func rejects(_ command: MVCCCommand) -> Bool? {
         func forbids(_ alarm: EtcdAlarm) -> Bool { alarm.kind == .corrupt || Self.needsSpace(command) }
         if raised.subtracting(uncertain).contains(where: forbids) { return true }
@@ -118,7 +121,8 @@ struct EtcdAlarmReplay {
     private static func needsSpace(_ command: MVCCCommand) -> Bool {
         switch command {
         case .grant, .operation(.put): true
-        case .operation(.txn(let txn)): (txn.success + txn.failure).contains { if case .put = $0 { true } else { false } }
+        case .operation(.txn(let txn)):
+            (txn.success + txn.failure).contains { if case .put = $0 { true } else { false } }
         case .operation, .compact, .revoke, .checkpoint, .forget: false
         }
     }

@@ -6,7 +6,8 @@ import StorageFiles
 
 /// The prefixes of the v3 keys that a recording lacks (`etcliteutl record --exclude-prefix`).
 ///
-/// They are stored in a v3 key, so every copy has them, even an export to etcd. See "The recorder" in docs/architecture/history.md.
+/// They are stored in a v3 key, so every copy has them, even an export to etcd. See "The recorder" in
+/// docs/architecture/history.md.
 package struct ExcludedPrefixes: Equatable, Sendable, CustomStringConvertible {
     package static let keyName = "etclite-excluded-prefixes"
     package static let key = Array(keyName.utf8)
@@ -42,9 +43,12 @@ package struct ExcludedPrefixes: Equatable, Sendable, CustomStringConvertible {
 
     package var value: [UInt8] { Array(all.joined(separator: [Self.separator])) }
 
-    package var description: String { all.isEmpty ? "nothing" : all.map { SafeText.escaped($0) }.joined(separator: ", ") }
+    package var description: String {
+        all.isEmpty ? "nothing" : all.map { SafeText.escaped($0) }.joined(separator: ", ")
+    }
 
-    /// Whether the recorder leaves out a key. Without prefixes, the `Self.key` of a restored cluster is an ordinary key.
+    /// Whether the recorder leaves out a key. Without prefixes, the `Self.key` of a restored cluster is an ordinary
+    /// key.
     package func contains(_ key: [UInt8]) -> Bool { all.contains { key == Self.key || key.starts(with: $0) } }
 
     /// Disjoint ranges of the keys that the recorder leaves out.

@@ -20,7 +20,8 @@ package struct HistorySummary: Sendable {
     package private(set) var problems: [String] = []
 
     init(
-        summarizing path: String, read: () throws(StorageError) -> (any HistoryExtent, bases: [HistoryPosition], segments: Int)
+        summarizing path: String,
+        read: () throws(StorageError) -> (any HistoryExtent, bases: [HistoryPosition], segments: Int)
     ) {
         self.path = path
         shortages = HistoryShortage.read(in: path)

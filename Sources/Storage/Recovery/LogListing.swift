@@ -16,8 +16,8 @@ package struct LogListing: Sendable {
     /// The first and last index to list; nil leaves that end of the range open.
     package var from: UInt64?
     package var to: UInt64?
-    /// Lists only entries that changed keys with this prefix, in both stores, and other entries that asked to. For v2 keys the
-    /// leading slash is optional.
+    /// Lists only entries that changed keys with this prefix, in both stores, and other entries that asked to. For v2
+    /// keys the leading slash is optional.
     package var pathPrefix: [UInt8]?
     /// Lists only this user's requests.
     package var user: [UInt8]?
@@ -26,7 +26,9 @@ package struct LogListing: Sendable {
     /// Selects one timeline of an archive.
     package var timeline: String?
 
-    package init(from: UInt64? = nil, to: UInt64? = nil, pathPrefix: [UInt8]? = nil, since: Int64? = nil, user: [UInt8]? = nil) {
+    package init(
+        from: UInt64? = nil, to: UInt64? = nil, pathPrefix: [UInt8]? = nil, since: Int64? = nil, user: [UInt8]? = nil
+    ) {
         self.from = from
         self.to = to
         self.pathPrefix = pathPrefix
@@ -80,8 +82,8 @@ package struct LogListing: Sendable {
         }
     }
 
-    /// Passes the matching entries to `body` in order, until it returns false. They come from the history where it has them, and
-    /// otherwise from the log, whose checksum chain is verified while reading.
+    /// Passes the matching entries to `body` in order, until it returns false. They come from the history where it has
+    /// them, and otherwise from the log, whose checksum chain is verified while reading.
     ///
     /// - Parameters:
     ///   - path: A data directory or an archive.
@@ -108,7 +110,9 @@ package struct LogListing: Sendable {
         func offer(_ line: Line) -> Bool {
             let number = line.entry.index.value
             let isCutOff = from != nil || since.map { $0 < line.entry.payload.time } == true
-            if number > index + 1, !isFirst || isCutOff { onNotice("the entries \(index + 1) to \(number - 1) are not retained") }
+            if number > index + 1, !isFirst || isCutOff {
+                onNotice("the entries \(index + 1) to \(number - 1) are not retained")
+            }
             if number % 1024 == 0 { progress?("reading entries", number, nil) }
             index = number
             isFirst = false
@@ -151,7 +155,8 @@ package struct LogListing: Sendable {
         if let user, Requester(payload.client).user != user { return false }
         if let since, payload.time < since { return false }
         guard let selections, line.changes.count == 0 else { return true }
-        // The other branch of a transaction that succeeded, or a wider deletion that found no such key, is of no interest.
+        // The other branch of a transaction that succeeded, or a wider deletion that found no such key, is of no
+        // interest.
         let isApplied = line.outcome == .applied
         if isApplied, line.isTransaction { return false }
         return payload.requestedKeys.contains { requested in
@@ -175,7 +180,8 @@ private struct Source {
     init(_ path: String, timeline: String?, progress: ProgressReport?) throws(StorageError) {
         if timeline == nil, DataDirectory(path: path).isInitialised || Archive(path) == nil {
             let directory = try ReadOnlyOpen.directory(path)
-            // The log is listed even if the state database is unreadable, although fewer entries are then known to be committed.
+            // The log is listed even if the state database is unreadable, although fewer entries are then known to be
+            // committed.
             let files = DirectorySource(directory)
             log = (try files.log.get(), files.freshness.committed)
             lastIndex = files.freshness.logEnd.value
@@ -196,7 +202,8 @@ private struct Source {
         }
     }
 
-    /// The last entry before `time`, if the clock was ever set. Otherwise the times of the entries are their own best guide.
+    /// The last entry before `time`, if the clock was ever set. Otherwise the times of the entries are their own best
+    /// guide.
     func index(before time: Int64, onNotice: (String) -> Void) -> UInt64? {
         guard let recorded, (try? recorded.clockSteps().isEmpty) == false else { return nil }
         do { return try recorded.index(at: .time(max(time, 1) - 1), in: .v3) } catch {

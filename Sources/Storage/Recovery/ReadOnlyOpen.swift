@@ -19,10 +19,14 @@ package enum ReadOnlyOpen {
                 )
             }
         }
-        guard [directory.log, directory.stateDatabase, directory.walLinkFile].contains(where: { FileOperations.kind($0) != nil })
+        guard
+            [directory.log, directory.stateDatabase, directory.walLinkFile].contains(where: {
+                FileOperations.kind($0) != nil
+            })
         else {
             guard Archive(path) == nil else {
-                throw .rejected("\(path) is an archive, not a data directory; use etcliteutl verify, or restore --archive")
+                throw .rejected(
+                    "\(path) is an archive, not a data directory; use etcliteutl verify, or restore --archive")
             }
             try directory.requireNoRemains()
             let hint = directory.holdsEtcdFiles ? ": it belongs to etcd" : ": it has no member/log.db"
@@ -31,7 +35,8 @@ package enum ReadOnlyOpen {
         for file in [directory.log, directory.stateDatabase] where FileOperations.exists(file) {
             guard access(file, R_OK) == 0 else {
                 throw .failed(
-                    "cannot read \(file): \(FileOperations.errorText(errno)); run this command as the user that runs the server")
+                    "cannot read \(file): \(FileOperations.errorText(errno)); run this command as the user that runs the server"
+                )
             }
         }
         try directory.requireSupportedFormat()
@@ -61,7 +66,8 @@ package enum ReadOnlyOpen {
             let isMemberDirectory = ["wal", "snap"].contains { FileOperations.exists("\(path)/\($0)") }
             throw .rejected(
                 "\(path) is neither a backup nor an etcd data directory"
-                    + (isMemberDirectory ? "; it looks like the member subdirectory of one, so use its parent directory" : ""))
+                    + (isMemberDirectory
+                        ? "; it looks like the member subdirectory of one, so use its parent directory" : ""))
         }
         guard !EtcdMarker.isMarker(path) else {
             throw .rejected(

@@ -8,17 +8,19 @@ import StateStore
 import StateTransfer
 import StorageFiles
 
-/// Rebuilds the state database of a data directory from its history and the committed entries of its log, in a new directory.
+/// Rebuilds the state database of a data directory from its history and the committed entries of its log, in a new
+/// directory.
 ///
-/// Without `to`, the result is the same member: it keeps the identity, the term, the vote, the whole log and the history. With `to`,
-/// history forks, so the result is the only member of a new cluster, like a restored backup.
+/// Without `to`, the result is the same member: it keeps the identity, the term, the vote, the whole log and the
+/// history. With `to`, history forks, so the result is the only member of a new cluster, like a restored backup.
 package struct Replay: Sendable {
     package struct Report: Sendable {
         package let directory: String
         package let replay: HistoryReplay.Report
         /// The identity of the new directory.
         package let identity: Identity
-        /// Entries that the new log retains without applying them, or that a new cluster omits although `to` asks for them.
+        /// Entries that the new log retains without applying them, or that a new cluster omits although `to` asks for
+        /// them.
         package let uncommittedTail: UncommittedTail?
         /// The errors of the source's files that were not used.
         package let skipped: [StorageError]
@@ -28,8 +30,8 @@ package struct Replay: Sendable {
         package var start: HistoryReplay.Start { replay.start }
         package var replayed: UInt64 { replay.replayed }
         package var state: StateMetadata { replay.state }
-        /// True if the replay had the source's state hash and counters at the source's applied index; nil if they were not
-        /// compared.
+        /// True if the replay had the source's state hash and counters at the source's applied index; nil if they were
+        /// not compared.
         package var isSameAsSource: Bool? { replay.comparisons.includesStoredState ? true : nil }
     }
 
@@ -53,7 +55,9 @@ package struct Replay: Sendable {
             }, beforeRename: { Failpoint.hit("replay.before-rename") })
     }
 
-    private func rebuild(_ directory: DataDirectory, in target: DataDirectory, named name: String, _ progress: ProgressReport?)
+    private func rebuild(
+        _ directory: DataDirectory, in target: DataDirectory, named name: String, _ progress: ProgressReport?
+    )
         throws(StorageError) -> Report
     {
         try ReadOnlyOpen.requireStopped(directory)
@@ -132,9 +136,13 @@ struct ReplaySource {
                     + "etcliteutl restore --archive \(directory.history) --data-dir NEW")
         }
         // The history may bridge the distance between an outdated state database and the log.
-        if hasHistory, let applied = stored?.state.applied, applied.index < log.compactionPoint.position.index { stored = nil }
+        if hasHistory, let applied = stored?.state.applied, applied.index < log.compactionPoint.position.index {
+            stored = nil
+        }
         // A state that is readable but does not fit the log shows that one of the two is from another history.
-        if let stored, case .failure = source.reader { try log.requireCoverage(of: stored.state, file: directory.stateDatabase) }
+        if let stored, case .failure = source.reader {
+            try log.requireCoverage(of: stored.state, file: directory.stateDatabase)
+        }
         history = try HistoryDirectory(
             of: directory, cluster: log.identity.cluster, current: stored.map { StateMark($0.state).position })
         var replay = HistoryReplay(history: history, log: log, progress: progress)
@@ -153,7 +161,9 @@ struct ReplaySource {
         var replay = replay
         try requireStart(replay, upTo: .max)
         try history.copy(to: target.history)
-        if !history.segments.isEmpty { replay.recorder = HistoryWriter(directory: target.history, identity: log.identity) }
+        if !history.segments.isEmpty {
+            replay.recorder = HistoryWriter(directory: target.history, identity: log.identity)
+        }
         defer { replay.recorder?.endSegment() }
         let report = try replay.run(into: target.stateDatabase)
         // The recorder throws no error; it leaves a gap in the history.
@@ -170,32 +180,40 @@ struct ReplaySource {
         var replay = replay
         let (limit, isExact) = try limit(for: moment, in: space)
         guard limit > 0 else { throw .rejected("--to: the first entry has index 1; choose a later moment") }
-        if case .revision(let revision) = moment, !isExact { replay.isComplete = { $0.revision(of: space) >= revision } }
+        if case .revision(let revision) = moment, !isExact {
+            replay.isComplete = { $0.revision(of: space) >= revision }
+        }
         try requireStart(replay, upTo: limit)
         let report = try replay.run(upTo: limit, into: path)
         let reached = StateMark(report.state).position
         if case .revision(let revision) = moment, reached.revision(of: space) < revision {
             throw .rejected(
-                "--to @\(revision): the committed entries end at @\(reached.revision(of: space)); choose that or an earlier one")
+                "--to @\(revision): the committed entries end at @\(reached.revision(of: space)); choose that or an earlier one"
+            )
         }
         guard !isExact || reached.index == limit else {
-            throw .rejected("--to \(limit): that entry is not known to be committed; choose an index up to \(reached.index)")
+            throw .rejected(
+                "--to \(limit): that entry is not known to be committed; choose an index up to \(reached.index)")
         }
         guard case .time = moment else { return (report, false) }
         return (report, reached.index < limit || limit >= freshness.last.value)
     }
 
-    /// The index of a moment, or else an upper bound, because the log tells neither revisions nor how far it is committed.
+    /// The index of a moment, or else an upper bound, because the log tells neither revisions nor how far it is
+    /// committed.
     private func limit(for moment: Moment, in space: KeySpace) throws(StorageError) -> (index: UInt64, isExact: Bool) {
         if case .index(let index) = moment {
             let last = max(freshness.last.value, replay.recordedEnd)
-            guard index <= last else { throw .rejected("--to \(index): the last log index is \(last); choose an earlier one") }
+            guard index <= last else {
+                throw .rejected("--to \(index): the last log index is \(last); choose an earlier one")
+            }
             return (index, true)
         }
         guard moment != .latest else { return (.max, false) }
         do throws(HistoryError) {
             if case .time(let time) = moment { return (try index(atTime: time), false) }
-            return log.compactionPoint == .origin ? (.max, false) : (try history.history.index(at: moment, in: space), true)
+            return log.compactionPoint == .origin
+                ? (.max, false) : (try history.history.index(at: moment, in: space), true)
         } catch {
             switch error {
             case .notYet: return (.max, false)
@@ -220,7 +238,8 @@ struct ReplaySource {
             if start < (try log.last()) {
                 try log.visit(from: log.link(at: start)) { (entry: LogEntry, _: UInt32) in
                     if let step = ClockStep(entry) { steps.append(step) }
-                    tail.append(HistoryPosition(index: entry.index.value, time: entry.payload.time, revision: 0, keysIndex: 0))
+                    tail.append(
+                        HistoryPosition(index: entry.index.value, time: entry.payload.time, revision: 0, keysIndex: 0))
                     return true
                 }
             }
@@ -237,12 +256,16 @@ struct ReplaySource {
 
     private func unreachable(_ goal: String) -> StorageError {
         let stored = replay.stored.map { "is at index \($0.state.state.applied.index)" } ?? "is missing or unreadable"
-        var facts = ["the log was compacted up to index \(log.compactionPoint.position.index)", "the state database \(stored)"]
+        var facts = [
+            "the log was compacted up to index \(log.compactionPoint.position.index)", "the state database \(stored)",
+        ]
         if history.segments.isEmpty && history.bases.isEmpty && history.unreadable.isEmpty {
             facts.append("the member has no history (--history-retention)")
         } else {
             facts +=
-                history.gaps.map(\.text) + unreadable.map(\.description) + ["the history can rebuild \(history.restorableText)"]
+                history.gaps.map(\.text) + unreadable.map(\.description) + [
+                    "the history can rebuild \(history.restorableText)"
+                ]
         }
         let remedy = history.restorable.isEmpty ? "Restore" : "Choose one of those states with --to, or restore"
         return .rejected(

@@ -11,22 +11,24 @@ package struct Restore: Sendable {
     package var name: String?
     /// The peer URLs. If nil, those in the etcd data directory being imported, or else `http://localhost:2380`.
     package var peerURLs: [String]?
-    /// The peer URLs of the other members, by name. Every member must be restored from the same backup, with the same token and
-    /// member list.
+    /// The peer URLs of the other members, by name. Every member must be restored from the same backup, with the same
+    /// token and member list.
     package var otherMembers: [String: [String]]
-    /// Seeds the member and cluster IDs: the same backup, token and URLs give the same IDs. Two clusters restored from one backup
-    /// must use different tokens.
+    /// Seeds the member and cluster IDs: the same backup, token and URLs give the same IDs. Two clusters restored from
+    /// one backup must use different tokens.
     package var token: String
-    /// Added to the v2 index and the v3 revision, for a backup that is older than what clients of the lost cluster have seen.
+    /// Added to the v2 index and the v3 revision, for a backup that is older than what clients of the lost cluster have
+    /// seen.
     package var indexBump: UInt64
     /// Raises the bump as far as needed for both the v2 index and the v3 revision to reach this value.
     package var minRevision: UInt64 = 0
-    /// Compacts the v3 history, as etcd's `--mark-compacted` does. Otherwise only the revisions that the bump skips are rejected.
+    /// Compacts the v3 history, as etcd's `--mark-compacted` does. Otherwise only the revisions that the bump skips are
+    /// rejected.
     package var marksCompacted = false
     /// Accepts an etcd snapshot without verifying its SHA-256 digest, and data under a CORRUPT alarm.
     package var skipsDigest = false
-    /// True if the operator specified the members of the new cluster. Required to import the directory of a multi-member etcd
-    /// cluster; for other sources, a notice says that the member is alone.
+    /// True if the operator specified the members of the new cluster. Required to import the directory of a
+    /// multi-member etcd cluster; for other sources, a notice says that the member is alone.
     package var isMembershipExplicit = false
     /// The directory for the Raft log (`--wal-dir`); nil keeps it in the data directory.
     package var walDirectory: String?
@@ -34,8 +36,9 @@ package struct Restore: Sendable {
     /// Returns a token that gives IDs that no other cluster has.
     package static func randomToken() -> String { String(UInt64.random(in: 0...UInt64.max), radix: 16) }
 
-    package init(name: String?, peerURLs: [String]?, otherMembers: [String: [String]] = [:], token: String, indexBump: UInt64 = 0)
-    {
+    package init(
+        name: String?, peerURLs: [String]?, otherMembers: [String: [String]] = [:], token: String, indexBump: UInt64 = 0
+    ) {
         self.name = name
         self.peerURLs = peerURLs
         self.otherMembers = otherMembers
@@ -68,7 +71,8 @@ package struct Restore: Sendable {
         let report = try build(from: source, with: builder)
         do { try directory.moveLog(to: walDirectory) } catch {
             guard case .diskFull(let text) = error else { throw error }
-            throw .diskFull("\(text); \(builder.path) is restored, so free some space and start the server, which moves the log")
+            throw .diskFull(
+                "\(text); \(builder.path) is restored, so free some space and start the server, which moves the log")
         }
         return report
     }
@@ -84,7 +88,9 @@ package struct Restore: Sendable {
         let outcome = try EtcdImport(source, skipsDigest: skipsDigest).write(to: backup)
         let alarms = outcome.corruptMembers.map { "etcd has a CORRUPT alarm for member \(MemberID($0))" }
         // A snapshot does not record which member it is from.
-        guard skipsDigest || !outcome.corruptMembers.contains(where: { outcome.owner == nil || $0 == outcome.owner || $0 == 0 })
+        guard
+            skipsDigest
+                || !outcome.corruptMembers.contains(where: { outcome.owner == nil || $0 == outcome.owner || $0 == 0 })
         else {
             throw .rejected(
                 "\(alarms.joined(separator: "; ")), so \(source) may hold corrupt data. Restore an earlier snapshot, or the data "
@@ -115,7 +121,8 @@ package struct Restore: Sendable {
         let source = try Self.inspect(file)
         let options = try self.options(for: Origin(source))
         let notices =
-            try ExcludedPrefixes.notices(forFile: file) + membershipNotices(votersOfSource: source.configuration.voters.count)
+            try ExcludedPrefixes.notices(forFile: file)
+            + membershipNotices(votersOfSource: source.configuration.voters.count)
         try builder.build(
             { (directory: DataDirectory) throws(StorageError) in
                 let manifest = try BackupFile.restore(file, into: directory, as: options)
@@ -185,24 +192,31 @@ package struct Restore: Sendable {
         let members = otherMembers.merging([name: peerURLs]) { $1 }.map { name, peerURLs in
             Member(id: MemberID(digest(of: origin, peerURLs).high), name: name, peerURLs: peerURLs.sorted())
         }
-        let cluster = ClusterID(digest(of: origin, members.map { "\($0.name)=\($0.peerURLs.joined(separator: ","))" }).low)
+        let cluster = ClusterID(
+            digest(of: origin, members.map { "\($0.name)=\($0.peerURLs.joined(separator: ","))" }).low)
         let newIDs = members.map(\.id.value) + [cluster.value]
         guard Set(newIDs).count == newIDs.count, Set(newIDs).isDisjoint(with: origin.usedIDs + [0]) else {
             throw .rejected(
-                "this token produces a member or cluster ID that is already in use; choose another --initial-cluster-token")
+                "this token produces a member or cluster ID that is already in use; choose another --initial-cluster-token"
+            )
         }
-        let identity = Identity(member: MemberID(digest(of: origin, peerURLs).high), cluster: cluster, origin: origin.description)
-        var options = BackupFile.RestoreOptions(identity: identity, members: members, indexesSkipped: bump(from: origin))
+        let identity = Identity(
+            member: MemberID(digest(of: origin, peerURLs).high), cluster: cluster, origin: origin.description)
+        var options = BackupFile.RestoreOptions(
+            identity: identity, members: members, indexesSkipped: bump(from: origin))
         options.marksCompacted = marksCompacted
         return options
     }
 
-    private func bump(from origin: Origin) -> UInt64 { max(indexBump, minRevision - min(minRevision, origin.lowerCounter)) }
+    private func bump(from origin: Origin) -> UInt64 {
+        max(indexBump, minRevision - min(minRevision, origin.lowerCounter))
+    }
 
-    /// Returns a digest of everything that determines the initial state: the source, its contents, the options and the token.
+    /// Returns a digest of everything that determines the initial state: the source, its contents, the options and the
+    /// token.
     ///
-    /// Restored members start with an empty log at the same index, so Raft assumes that their states are equal. Members whose
-    /// states differ must therefore get different cluster IDs, so that they reject each other.
+    /// Restored members start with an empty log at the same index, so Raft assumes that their states are equal. Members
+    /// whose states differ must therefore get different cluster IDs, so that they reject each other.
     private func digest(of origin: Origin, _ members: [String]) -> StateHash {
         var digest = StateHash()
         digest.add(
@@ -213,8 +227,8 @@ package struct Restore: Sendable {
         return digest
     }
 
-    /// Backs up a data directory into a new data directory for a new single-member cluster. A server may be running on the
-    /// source.
+    /// Backs up a data directory into a new data directory for a new single-member cluster. A server may be running on
+    /// the source.
     package static func backUp(
         _ directory: String, into path: String, walDirectory: String? = nil, progress: ProgressReport? = nil
     ) throws(StorageError) -> Report {
@@ -228,8 +242,8 @@ package struct Restore: Sendable {
         return report
     }
 
-    /// Backs up a remote server into a new data directory. `receive` writes the chunks and returns the state hash that the server
-    /// announced.
+    /// Backs up a remote server into a new data directory. `receive` writes the chunks and returns the state hash that
+    /// the server announced.
     package static func backUp(
         into path: String, walDirectory: String? = nil, _ receive: (IncomingBackup) async throws -> String?
     ) async throws -> Report {

@@ -39,16 +39,20 @@ package struct RestoreVerification: Sendable {
         throws(StorageError)
     {
         self.since = since
-        guard remote != nil || access(path, R_OK) == 0 else { throw .failed("\(path): \(FileOperations.errorText(errno))") }
+        guard remote != nil || access(path, R_OK) == 0 else {
+            throw .failed("\(path): \(FileOperations.errorText(errno))")
+        }
         let scratch = try ScratchDirectory(prefix: scratchParent.map { $0 + "/etclite" })
         defer { withExtendedLifetime(scratch) {} }
         guard remote != nil || FileOperations.isDirectory(path) else {
             guard since == nil else { throw .rejected("\(path) is not an archive; omit --since") }
             do {
-                backup = try Restore(name: nil, peerURLs: nil, token: "verify").run(path, into: scratch.path + "/data").backup
+                backup = try Restore(name: nil, peerURLs: nil, token: "verify").run(path, into: scratch.path + "/data")
+                    .backup
             } catch {
                 guard !error.isIOFailure else {
-                    throw .failed("\(error); if the scratch directory is the cause, choose another place with --scratch-dir")
+                    throw .failed(
+                        "\(error); if the scratch directory is the cause, choose another place with --scratch-dir")
                 }
                 report(error)
             }
@@ -56,7 +60,8 @@ package struct RestoreVerification: Sendable {
         }
         let archive: Archive
         do throws(StorageError) {
-            archive = try Archive.require(path, source: ArchiveSource(remote: remote, scratchPrefix: scratch.path + "/files"))
+            archive = try Archive.require(
+                path, source: ArchiveSource(remote: remote, scratchPrefix: scratch.path + "/files"))
         } catch .rejected(let text) where remote == nil {
             throw .rejected("\(path) is not an etclite data directory, and \(text)")
         }
@@ -73,7 +78,9 @@ package struct RestoreVerification: Sendable {
     private static let maxAttempts = 3
 
     /// Starts again if files have vanished meanwhile, because pruning would otherwise look like lost files.
-    private mutating func verify(_ path: String, from source: ArchiveSource, in scratch: String, _ progress: ProgressReport?)
+    private mutating func verify(
+        _ path: String, from source: ArchiveSource, in scratch: String, _ progress: ProgressReport?
+    )
         throws(StorageError)
     {
         let before = self
@@ -90,7 +97,8 @@ package struct RestoreVerification: Sendable {
             timelines.append(result)
             guard problems != before.problems, listed?.hasVanishedFiles == true else { return }
         }
-        notices.append("\(path): files were removed during each attempt, which may explain its problems; verify it again")
+        notices.append(
+            "\(path): files were removed during each attempt, which may explain its problems; verify it again")
     }
 
     private mutating func test(
@@ -139,7 +147,8 @@ package struct RestoreVerification: Sendable {
             } catch .diskFull(let text) { throw .diskFull(text) } catch { report(error) }
         }
         if history.windows.isEmpty {
-            problems.append("\(history.path) has nothing that can be restored; unpack or fetch its files, or move it away")
+            problems.append(
+                "\(history.path) has nothing that can be restored; unpack or fetch its files, or move it away")
         }
     }
 

@@ -42,13 +42,15 @@ package struct Salvage: Sendable {
             try FileOperations.remove(work + "/rows.db")
         } catch {
             guard source.canReplay, error.writeStall != .diskFull else { throw error }
-            throw .rejected("\(error). Better, rebuild the member without a loss: etcliteutl replay \(path) --into \(new)")
+            throw .rejected(
+                "\(error). Better, rebuild the member without a loss: etcliteutl replay \(path) --into \(new)")
         }
         salvaged.losses.problems += source.problems
         progress?("creating \(new)", 0, nil)
         let name = name ?? salvaged.member.flatMap { $0.name.isEmpty ? nil : $0.name } ?? "default"
         var restore = Restore(
-            name: name, peerURLs: peerURLs ?? salvaged.member?.peerURLs, token: Restore.randomToken(), indexBump: indexBump)
+            name: name, peerURLs: peerURLs ?? salvaged.member?.peerURLs, token: Restore.randomToken(),
+            indexBump: indexBump)
         restore.marksCompacted = true
         let restored = try restore.run(backup, with: builder)
         var notices = source.notices
@@ -61,7 +63,8 @@ package struct Salvage: Sendable {
                     + "and the contents were compared with the recorded hashes instead")
         }
         return Report(
-            file: source.file, salvaged: salvaged, restored: restored, name: name, canReplay: source.canReplay, notices: notices)
+            file: source.file, salvaged: salvaged, restored: restored, name: name, canReplay: source.canReplay,
+            notices: notices)
     }
 }
 
@@ -83,11 +86,14 @@ private struct Source {
         }
         let directory = try ReadOnlyOpen.directory(path)
         if directory.lockHolder != .unlocked {
-            throw .rejected("a server is running on \(path), so its files keep changing; stop it, and run this command again")
+            throw .rejected(
+                "a server is running on \(path), so its files keep changing; stop it, and run this command again")
         }
         let marker = CorruptionMarker(in: directory)
         file = marker.stateDatabase ?? directory.stateDatabase
-        if marker.isDiverged { problems.append("this member's state differed from the majority's, so any key may be wrong") }
+        if marker.isDiverged {
+            problems.append("this member's state differed from the majority's, so any key may be wrong")
+        }
         var readError: StorageError?
         do { log = try DirectoryReader.logOnly(directory, allowsShortLog: true) { readError = $0 } } catch {
             problems.append("the log is unreadable, so the last writes may be missing: \(error)")

@@ -29,7 +29,8 @@ package struct SavedSnapshot {
     /// Keeps the backup that stands for a data directory.
     private let scratch: ScratchDirectory?
 
-    /// Scripts name a member's own database as `DIR/member/snap/db`. For an etclite data directory, that means a backup of it.
+    /// Scripts name a member's own database as `DIR/member/snap/db`. For an etclite data directory, that means a backup
+    /// of it.
     ///
     /// - Parameter scratchParent: Where to put that backup; nil uses `TMPDIR`.
     package init(_ path: String, scratchParent: String? = nil) throws(StorageError) {
@@ -50,14 +51,17 @@ package struct SavedSnapshot {
     package private(set) var notices: [String] = []
 
     /// True for a file in etcd's format that was copied from a data directory, or cut short at a page boundary.
-    package var lacksDigest: Bool { SnapshotSummary.isEtcdSnapshot(path) && (FileOperations.size(path) ?? 0) % 512 == 0 }
+    package var lacksDigest: Bool {
+        SnapshotSummary.isEtcdSnapshot(path) && (FileOperations.size(path) ?? 0) % 512 == 0
+    }
 
     package func status() throws(StorageError) -> Status {
         defer { withExtendedLifetime(scratch) {} }
         guard SnapshotSummary.isEtcdSnapshot(path) else {
             let manifest = try Backup.inspect(of: path)
             return Status(
-                hash: UInt32(manifest.stateHash.prefix(8), radix: 16) ?? 0, revision: manifest.revision, keys: manifest.keys,
+                hash: UInt32(manifest.stateHash.prefix(8), radix: 16) ?? 0, revision: manifest.revision,
+                keys: manifest.keys,
                 bytes: FileOperations.size(path) ?? 0, nodes: manifest.nodes)
         }
         let found = try SnapshotSummary(path)
@@ -81,7 +85,8 @@ package struct SavedSnapshot {
         }
         _ = try Backup.inspect(of: path)
         let store = try BackupRevisions(backup: path)
-        return try hash(revision, latest: store.latestRevision, compacted: store.compacted) { revision throws(StorageError) in
+        return try hash(revision, latest: store.latestRevision, compacted: store.compacted) {
+            revision throws(StorageError) in
             var sum = KeyValueHash(revision: revision)
             try store.forEachKey(at: revision) { sum.add($0) }
             return sum.value
@@ -92,7 +97,9 @@ package struct SavedSnapshot {
         throws(StorageError) -> Hash
     {
         let revision = wanted > 0 ? wanted : latest
-        guard revision <= latest else { throw .rejected("mvcc: required revision is a future revision; the latest is \(latest)") }
+        guard revision <= latest else {
+            throw .rejected("mvcc: required revision is a future revision; the latest is \(latest)")
+        }
         guard revision >= compacted else {
             throw .rejected("mvcc: required revision has been compacted; the earliest is \(compacted)")
         }

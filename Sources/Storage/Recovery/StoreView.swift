@@ -7,16 +7,18 @@ import StateStore
 import StateTransfer
 import StorageFiles
 
-/// A read-only view of the keys and the history in a data directory, a backup or an archive, as of the moment it was opened.
+/// A read-only view of the keys and the history in a data directory, a backup or an archive, as of the moment it was
+/// opened.
 ///
-/// The view of a running member holds a read transaction, which keeps the member's WAL from being reused, and retention removes the
-/// segments that it lists. Do not keep such a view while idle; open a new one. Confined to one thread.
+/// The view of a running member holds a read transaction, which keeps the member's WAL from being reused, and retention
+/// removes the segments that it lists. Do not keep such a view while idle; open a new one. Confined to one thread.
 package final class StoreView {
     package enum Kind: Sendable {
         case directory, backup, archive
     }
 
-    /// The queries that the view must answer. Of an archive, only the files for those are read. Nil stands for either end.
+    /// The queries that the view must answer. Of an archive, only the files for those are read. Nil stands for either
+    /// end.
     package enum Scope: Sendable {
         case everything
         case keys(at: Moment?)
@@ -38,8 +40,10 @@ package final class StoreView {
     package let kind: Kind
     /// Whether a server had the directory open.
     package let isRunning: Bool
-    /// The prefixes of the v3 keys that the recorder left out (docs/recorder.md). Of an archive, this reads a base snapshot.
-    package private(set) lazy var excludedPrefixes: [[UInt8]] = ExcludedPrefixes(value: exclusionState()?.value ?? []).all
+    /// The prefixes of the v3 keys that the recorder left out (docs/recorder.md). Of an archive, this reads a base
+    /// snapshot.
+    package private(set) lazy var excludedPrefixes: [[UInt8]] = ExcludedPrefixes(value: exclusionState()?.value ?? [])
+        .all
     private let timeline: String?
     /// Nil unless the view is of a data directory.
     private var freshness: Freshness?
@@ -51,7 +55,8 @@ package final class StoreView {
     /// A backup is verified in full first.
     ///
     /// - Parameter timeline: Selects one timeline of an archive that has several.
-    /// - Parameter catalog: The catalog of an earlier view of the same data directory, which saves opening its closed segments.
+    /// - Parameter catalog: The catalog of an earlier view of the same data directory, which saves opening its closed
+    ///   segments.
     package init(
         _ path: String, timeline: String? = nil, scope: Scope = .everything, catalog: SegmentCatalog? = nil,
         progress: ProgressReport? = nil
@@ -106,8 +111,8 @@ package final class StoreView {
     /// The position of the newest state that the view has.
     package func current() throws(HistoryError) -> HistoryPosition { try changes.position(at: lastIndex) }
 
-    /// Resolves a moment; nil stands for the present. That fails if corruption hides the latest changes, so that an earlier state
-    /// is never taken for the present one.
+    /// Resolves a moment; nil stands for the present. That fails if corruption hides the latest changes, so that an
+    /// earlier state is never taken for the present one.
     package func index(at moment: Moment?, in space: KeySpace) throws(HistoryError) -> UInt64 {
         var sequel: RecordedHistory.Sequel = kind == .directory ? .nothing : .unknown
         if let staleness = store.staleness {
@@ -117,7 +122,8 @@ package final class StoreView {
         return try changes.index(at: moment ?? .latest, in: space, followedBy: sequel, last: lastIndex)
     }
 
-    /// Counts the selected changes between each two neighbours of `bounds`, which are indexes in ascending order and may repeat.
+    /// Counts the selected changes between each two neighbours of `bounds`, which are indexes in ascending order and
+    /// may repeat.
     package func activity(of keys: KeySelection, between bounds: [UInt64]) throws(HistoryError) -> [Activity] {
         guard let start = bounds.first, let end = bounds.last else { return [] }
         var result = zip(bounds, bounds.dropFirst()).map { Activity(start: $0, end: $1) }
@@ -137,7 +143,9 @@ package final class StoreView {
     }
 
     /// Visits the key of each selected removal, in any order, without reading values.
-    package func visitRemovedKeys(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([UInt8]) -> Void)
+    package func visitRemovedKeys(
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: ([UInt8]) -> Void
+    )
         throws(HistoryError)
     {
         guard start < end else { return }
@@ -149,10 +157,13 @@ package final class StoreView {
 
     // MARK: Keys
 
-    /// Visits the selected keys that exist at `index`, in byte order. For the next page of a result, use `KeySelection.resuming`.
+    /// Visits the selected keys that exist at `index`, in byte order. For the next page of a result, use
+    /// `KeySelection.resuming`.
     ///
     /// - Parameter withValues: If false, all values are empty.
-    package func scan(_ keys: KeySelection, at index: UInt64, withValues: Bool = true, _ body: ([UInt8], KeyState) -> ScanStep)
+    package func scan(
+        _ keys: KeySelection, at index: UInt64, withValues: Bool = true, _ body: ([UInt8], KeyState) -> ScanStep
+    )
         throws(HistoryError)
     {
         try store.states.scan(keys, at: index, withValues: withValues, body)
@@ -163,7 +174,8 @@ package final class StoreView {
         try firstState(of: KeySelection(space, KeyRange(key)), at: index, withValues: true)
     }
 
-    private func firstState(of keys: KeySelection, at index: UInt64, withValues: Bool) throws(HistoryError) -> KeyState? {
+    private func firstState(of keys: KeySelection, at index: UInt64, withValues: Bool) throws(HistoryError) -> KeyState?
+    {
         var found: KeyState?
         try scan(keys, at: index, withValues: withValues) { _, state in
             found = state
@@ -172,12 +184,14 @@ package final class StoreView {
         return found
     }
 
-    /// Visits the contents of a v2 directory depth-first, in pre-order, with names in byte order. If `path` is a file, visits
-    /// only that file.
+    /// Visits the contents of a v2 directory depth-first, in pre-order, with names in byte order. If `path` is a file,
+    /// visits only that file.
     ///
     /// - Parameter hidden: Includes nodes whose name begins with an underscore, and their descendants.
     /// - Throws: `HistoryError`, or `StorageError.rejected` if `path` does not exist.
-    package func visitTree(_ path: [UInt8], at index: UInt64, recursive: Bool, hidden: Bool, _ body: ([UInt8], KeyState) -> Void)
+    package func visitTree(
+        _ path: [UInt8], at index: UInt64, recursive: Bool, hidden: Bool, _ body: ([UInt8], KeyState) -> Void
+    )
         throws
     {
         if !path.isEmpty {
@@ -219,7 +233,8 @@ package final class StoreView {
     private var mayBeRecording: Bool {
         guard let window = changes.windows.last else { return true }
         var client = Self.recorderClient
-        try? changes.visitChanges(of: KeySelection(.v3, prefix: []), after: window.start.index, upTo: window.end.index) {
+        try? changes.visitChanges(of: KeySelection(.v3, prefix: []), after: window.start.index, upTo: window.end.index)
+        {
             client = $0.client
             return false
         }
@@ -238,7 +253,8 @@ package final class StoreView {
             } catch {
                 let keys = KeySelection(.v3, KeyRange(key))
                 return changes.windows.compactMap {
-                    try? changes.differences(of: keys, after: $0.start.index, upTo: $0.end.index, limit: PageLimit()).differences
+                    try? changes.differences(of: keys, after: $0.start.index, upTo: $0.end.index, limit: PageLimit())
+                        .differences
                         .first
                 }.last?.after
             }
@@ -251,8 +267,8 @@ package final class StoreView {
     }
 }
 
-/// Turns the byte order of paths into pre-order. They differ only after a directory `/a` that has a sibling such as `/a-b`, which
-/// sorts before `/a/c`; the nodes of both are then held back and sorted.
+/// Turns the byte order of paths into pre-order. They differ only after a directory `/a` that has a sibling such as
+/// `/a-b`, which sorts before `/a/c`; the nodes of both are then held back and sorted.
 private struct PreOrder {
     private var lastDirectory: [UInt8]?
     /// Nodes before this path are held back.

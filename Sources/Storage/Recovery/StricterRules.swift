@@ -3,7 +3,8 @@ import Bcrypt
 
 /// The rules of authorization that etcd lacks, or has only in its latest patch releases; see docs/migration.md.
 ///
-/// etcd's files record neither its patch release nor its clients' reads, so the users and the switches decide which rules are named.
+/// etcd's files record neither its patch release nor its clients' reads, so the users and the switches decide which
+/// rules are named.
 enum StricterRules {
     /// Returns a warning for each way in which a client that etcd admitted is rejected after the import.
     static func notices(about access: AuthStores, hasV2Keys: Bool, hasV3Keys: Bool) -> [String] {
@@ -17,7 +18,8 @@ enum StricterRules {
         let hashes = access.v2.users.map(\.password) + access.v3.users.compactMap(\.password)
         if let cost = hashes.compactMap({ BcryptHash($0)?.cost }).max(), cost > BcryptHash.maxForeignCost {
             notices.append(
-                "some passwords have a bcrypt cost of \(cost); to accept them, start every member with --bcrypt-cost \(cost)")
+                "some passwords have a bcrypt cost of \(cost); to accept them, start every member with --bcrypt-cost \(cost)"
+            )
         }
         if access.v2.isEnabled || access.v3.isEnabled {
             notices.append(

@@ -39,7 +39,8 @@ package struct Survivor: Sendable {
             if marker.exists { exclusion = (.corrupt, marker.reason ?? "it waits to be healed") }
             let defects = findings.filter { !$0.file.hasPrefix(directory.history) }
             if let finding = defects.first {
-                let isShort = defects.count == 1 && finding.location == LogEndMarker.shortLogLocation && exclusion == nil
+                let isShort =
+                    defects.count == 1 && finding.location == LogEndMarker.shortLogLocation && exclusion == nil
                 exclusion = (isShort ? .incomplete : .corrupt, finding.description)
             }
             if marker.isDiverged { exclusion = (.diverged, "its state differs from that of the majority") }
@@ -63,7 +64,9 @@ package struct Survivor: Sendable {
     }
 
     /// Nil until the first entry with a time, and if the state database is unreadable.
-    fileprivate var timeline: Timeline? { status.flatMap { $0.timeline.number == Timeline.unassigned ? nil : $0.timeline } }
+    fileprivate var timeline: Timeline? {
+        status.flatMap { $0.timeline.number == Timeline.unassigned ? nil : $0.timeline }
+    }
 
     /// Terms and indexes can be compared only within one timeline.
     fileprivate func sharesHistory(with other: Survivor) -> Bool {
@@ -83,19 +86,23 @@ package struct SurvivorChoice: Sendable {
 
     /// - Throws: If a directory has a newer format. It is probably the best one, so no other may be recommended.
     package init(_ paths: [String], progress: ProgressReport? = nil) throws(StorageError) {
-        var found = paths.map { path in Survivor(path, progress: progress.map { report in { report("\(path): \($0)", $1, $2) } })
+        var found = paths.map { path in
+            Survivor(path, progress: progress.map { report in { report("\(path): \($0)", $1, $2) } })
         }
         if let error = found.compactMap(\.newerFormat).first { throw error }
         // A directory without a timeline stands for its cluster only if no other one of that cluster has a timeline.
         let known = Set(found.compactMap { $0.timeline?.cluster })
-        let candidates = found.filter { one in one.timeline != nil || one.identity.map { !known.contains($0.cluster) } == true }
+        let candidates = found.filter { one in
+            one.timeline != nil || one.identity.map { !known.contains($0.cluster) } == true
+        }
         let references = candidates.map { one in
             (survivor: one, votes: Set(found.filter(one.sharesHistory).map(\.identity?.member)).count)
         }
         let leading = references.filter { $0.votes == references.map(\.votes).max() }.map(\.survivor)
         let isAmbiguous = leading.contains { !$0.sharesHistory(with: leading[0]) }
         if let reference = leading.first, !isAmbiguous {
-            for offset in found.indices where found[offset].identity != nil && !found[offset].sharesHistory(with: reference) {
+            for offset in found.indices
+            where found[offset].identity != nil && !found[offset].sharesHistory(with: reference) {
                 let isFork = found[offset].identity?.cluster == reference.identity?.cluster
                 let other = isFork ? "timeline: it was created again or continued with --force-new-cluster" : "cluster"
                 found[offset].exclusion = (.otherCluster, "it belongs to another \(other)")
@@ -108,7 +115,8 @@ package struct SurvivorChoice: Sendable {
         self.isAmbiguous = isAmbiguous
     }
 
-    /// The corrupt and incomplete directories whose logs have entries that `best` lacks, or all of them if there is no `best`.
+    /// The corrupt and incomplete directories whose logs have entries that `best` lacks, or all of them if there is no
+    /// `best`.
     package var corruptAhead: [Survivor] {
         survivors.filter { one in
             [.corrupt, .incomplete].contains(one.exclusion?.kind) && !isAmbiguous && (best.map(one.isAhead) ?? true)

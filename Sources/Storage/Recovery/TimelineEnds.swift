@@ -28,7 +28,8 @@ package struct TimelineEnds {
                 }
                 positions.append(end)
             } catch {
-                notices.append("\(directory) is unreadable; it may be newer, and have revisions beyond the bump: \(error)")
+                notices.append(
+                    "\(directory) is unreadable; it may be newer, and have revisions beyond the bump: \(error)")
             }
         }
     }

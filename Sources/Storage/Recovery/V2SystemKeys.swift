@@ -9,8 +9,8 @@ import V2Store
 
 /// The internal keys of etcd's v2 store: members and cluster version under `/0`, users and roles under `/2`.
 ///
-/// They do not become keys. They are tracked because they hold the v2 users, because changes to them advance the v2 index, and
-/// because some of them determine how etcd interpreted a request.
+/// They do not become keys. They are tracked because they hold the v2 users, because changes to them advance the v2
+/// index, and because some of them determine how etcd interpreted a request.
 struct V2SystemKeys {
     private var tree = KeyTree(table: MemoryNodeTable(), index: 0)
 
@@ -20,7 +20,9 @@ struct V2SystemKeys {
     /// - Returns: True if the command succeeded and so consumed the next index.
     mutating func apply(_ command: Command, at index: UInt64) -> Bool {
         // A member that was removed may still publish its attributes.
-        if command.path.name.elementsEqual("attributes".utf8), command.path.parent.flatMap({ tree.table.node(at: $0) }) == nil {
+        if command.path.name.elementsEqual("attributes".utf8),
+            command.path.parent.flatMap({ tree.table.node(at: $0) }) == nil
+        {
             return false
         }
         tree = KeyTree(table: tree.table, index: index)
@@ -51,7 +53,8 @@ struct V2SystemKeys {
         let roles = try records(in: "/2/roles") { (name, role: StoredRole) in
             Role(
                 name: name,
-                permissions: Permissions(read: names(role.permissions.kv.read), write: names(role.permissions.kv.write)))
+                permissions: Permissions(read: names(role.permissions.kv.read), write: names(role.permissions.kv.write))
+            )
         }
         guard ["", "false", "true"].contains(string("/2/enabled")) else { throw Self.invalid("/2/enabled") }
         let v2 = V2AuthStore(
@@ -83,7 +86,8 @@ struct V2SystemKeys {
 
     private static func invalid(_ path: String) -> StorageError {
         .corrupted(
-            file: "etcd's v2 store", location: path, reason: "the value cannot be decoded; import another member's directory")
+            file: "etcd's v2 store", location: path,
+            reason: "the value cannot be decoded; import another member's directory")
     }
 
     func member(_ id: UInt64) -> (name: String?, peerURLs: [String]) {
@@ -95,7 +99,9 @@ struct V2SystemKeys {
     var memberCount: Int { memberPaths.count }
 
     func isOnlyVoter(_ id: UInt64) -> Bool {
-        memberPaths.filter { attributes($0 + "/raftAttributes")?.isLearner != true } == ["/0/members/\(String(id, radix: 16))"]
+        memberPaths.filter { attributes($0 + "/raftAttributes")?.isLearner != true } == [
+            "/0/members/\(String(id, radix: 16))"
+        ]
     }
 
     /// The voters and learners, without their client URLs.
@@ -143,8 +149,10 @@ struct V2SystemKeys {
     }
 
     private func ids(in directory: String) -> [MemberID] {
-        tree.table.children(of: TreePath(directory)).compactMap { MemberID(hex: String(decoding: $0.path.name, as: UTF8.self)) }
-            .sorted()
+        tree.table.children(of: TreePath(directory)).compactMap {
+            MemberID(hex: String(decoding: $0.path.name, as: UTF8.self))
+        }
+        .sorted()
     }
 
     private var memberPaths: [String] { tree.table.children(of: TreePath("/0/members")).map(\.path.text) }

@@ -8,8 +8,8 @@ import StorageFiles
 
 /// `--force-new-cluster`: continues as a single-member cluster after the majority is permanently lost, as in etcd.
 ///
-/// Nothing is rewritten. Entries that remove the other members are appended in a new term. They and all earlier entries count as
-/// committed, because this member is the only voter left. Keys, ids and history are preserved.
+/// Nothing is rewritten. Entries that remove the other members are appended in a new term. They and all earlier entries
+/// count as committed, because this member is the only voter left. Keys, ids and history are preserved.
 extension LogStore {
     /// Removes all other members in one atomic, durable transaction.
     ///
@@ -17,7 +17,8 @@ extension LogStore {
     ///   - members: The membership at `applied`, including removed members.
     ///   - peerURLs: This member's URLs, used if the log does not contain the member yet.
     /// - Returns: Whether a member was removed or this one was made a voter.
-    package func removeOtherMembers(members: [Member], applied: Index, peerURLs: [String]) throws(StorageError) -> Bool {
+    package func removeOtherMembers(members: [Member], applied: Index, peerURLs: [String]) throws(StorageError) -> Bool
+    {
         let members = try membersAtEnd(from: members, applied: applied)
         let localMember = members.first { $0.id == identity.member }
         guard localMember?.isRemoved != true else {
@@ -56,7 +57,8 @@ extension LogStore {
         try contents.visit(from: contents.link(at: max(applied, compactionPoint.position.index))) {
             (entry: LogEntry, _: UInt32) in
             if entry.payload.kind == EntryKind.membership.rawValue, !MembershipCodec.isVoid(entry.payload),
-                let change = MembershipCodec.decode(entry.payload), MembershipRules.rejection(of: change, in: members) == nil
+                let change = MembershipCodec.decode(entry.payload),
+                MembershipRules.rejection(of: change, in: members) == nil
             {
                 members = MembershipRules.applying(change, to: members)
             }

@@ -19,7 +19,8 @@ package final class Connection {
     ///   - earlier: The contents for the `overlay` profile.
     ///   - original: The file that errors name, if `path` is a temporary copy.
     package init(
-        _ path: String, as profile: ConnectionProfile, showing earlier: (any EarlierFile)? = nil, copyOf original: String? = nil
+        _ path: String, as profile: ConnectionProfile, showing earlier: (any EarlierFile)? = nil,
+        copyOf original: String? = nil
     ) throws(StorageError) {
         self.path = original ?? path
         var flags = SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_URI
@@ -69,8 +70,8 @@ package final class Connection {
         try connection.execute(sql)
     }
 
-    /// Closes the connection; no statement may be used afterwards. After a checkpoint, a writer leaves an empty WAL that keeps
-    /// its file size.
+    /// Closes the connection; no statement may be used afterwards. After a checkpoint, a writer leaves an empty WAL
+    /// that keeps its file size.
     package func close() {
         for statement in [begin, commit] { sqlite3_finalize(statement) }
         begin = nil
@@ -89,8 +90,8 @@ package final class Connection {
     /// Frees the clean pages in SQLite's cache. The kernel's page cache still has them.
     package func releaseCacheMemory() { _ = sqlite3_db_release_memory(handle) }
 
-    /// Makes statements on this connection fail soon after `shouldInterrupt` returns true. It is polled every few thousand VM
-    /// steps.
+    /// Makes statements on this connection fail soon after `shouldInterrupt` returns true. It is polled every few
+    /// thousand VM steps.
     package func interrupt(when shouldInterrupt: @escaping () -> Bool) {
         let interruption = Interruption(shouldInterrupt)
         self.interruption = interruption
@@ -141,7 +142,8 @@ package final class Connection {
         }
     }
 
-    /// Runs a statement that is prepared only once: with a single client, every microsecond around the fsync adds to the latency.
+    /// Runs a statement that is prepared only once: with a single client, every microsecond around the fsync adds to
+    /// the latency.
     private func runCached(_ cached: inout OpaquePointer?, _ sql: String) throws(StorageError) {
         if cached == nil {
             let result = sqlite3_prepare_v3(handle, sql, -1, UInt32(SQLITE_PREPARE_PERSISTENT), &cached, nil)
@@ -209,7 +211,8 @@ package final class Connection {
         defer { sqlite3_busy_timeout(handle, ConnectionProfile.durableWriter.busyTimeoutMilliseconds) }
         let result = sqlite3_wal_checkpoint_v2(handle, nil, mode.constant, &frames, &copied)
         guard result == SQLITE_OK || result & 0xff == SQLITE_BUSY else { throw makeError(result, sql: "checkpoint") }
-        // A concurrent checkpoint by another connection leaves both counts at -1. The result must not be complete in that case.
+        // A concurrent checkpoint by another connection leaves both counts at -1. The result must not be complete in
+        // that case.
         return Checkpoint(frames: Int(max(frames, 0)), copied: result == SQLITE_OK ? Int(max(copied, 0)) : Int(copied))
     }
 
@@ -251,11 +254,12 @@ package final class Connection {
         return StorageError(extendedCode: code, message: message, file: path, sql: sql, systemError: systemError)
     }
 
-    /// The error for a header whose write version is too high (sqlite.org/fileformat.html, 1.3.3). SQLite would read such a file
-    /// but reject every write, on every start. The effect is delayed while page 1 is in the WAL.
+    /// The error for a header whose write version is too high (sqlite.org/fileformat.html, 1.3.3). SQLite would read
+    /// such a file but reject every write, on every start. The effect is delayed while page 1 is in the WAL.
     private func readOnlyHeaderError(_ sql: String?) -> StorageError {
         StorageError(
-            extendedCode: SQLITE_CORRUPT, message: "the file header allows only a later SQLite version to write", file: path,
+            extendedCode: SQLITE_CORRUPT, message: "the file header allows only a later SQLite version to write",
+            file: path,
             sql: sql)
     }
 
@@ -292,7 +296,9 @@ package final class FrameCounter {
         _ = sqlite3_wal_hook(
             handle,
             { context, _, _, frames in
-                if let context { Unmanaged<FrameCounter>.fromOpaque(context).takeUnretainedValue().frames = Int(frames) }
+                if let context {
+                    Unmanaged<FrameCounter>.fromOpaque(context).takeUnretainedValue().frames = Int(frames)
+                }
                 return SQLITE_OK
             }, Unmanaged.passUnretained(self).toOpaque())
     }

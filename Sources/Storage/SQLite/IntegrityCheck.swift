@@ -3,8 +3,8 @@ import CVFS
 
 /// SQLite's integrity check (sqlite.org/pragma.html#pragma_integrity_check), with the parts that it may leave out.
 ///
-/// If a view comes first in its hash table of the schema, SQLite takes the view's root page, 0, for the sign of a check of a single
-/// table. It then reads neither the freelist nor looks for pages that nothing refers to.
+/// If a view comes first in its hash table of the schema, SQLite takes the view's root page, 0, for the sign of a check
+/// of a single table. It then reads neither the freelist nor looks for pages that nothing refers to.
 extension Connection {
     /// Reads every page that is in use, and throws the first finding.
     ///
@@ -19,7 +19,8 @@ extension Connection {
     }
 
     /// The findings of the first part of the check that has any; none if the file is sound. A writer may be running.
-    package func integrityProblems(limit: Int, onLostPages: ((String) -> Void)? = nil) throws(StorageError) -> [String] {
+    package func integrityProblems(limit: Int, onLostPages: ((String) -> Void)? = nil) throws(StorageError) -> [String]
+    {
         // Only a pointer map proves that no other page is both in use and free, which would hide in the count.
         let onLostPages = try integer("PRAGMA auto_vacuum") != 0 ? onLostPages : nil
         // The second form checks the freelist.

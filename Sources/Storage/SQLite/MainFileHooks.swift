@@ -7,13 +7,15 @@ package protocol EarlierFile: AnyObject {
     /// The size in bytes at that time.
     var size: Int { get }
 
-    /// Replaces those parts of `bytes` that have changed since. They were read from the present file at `offset` just before.
+    /// Replaces those parts of `bytes` that have changed since. They were read from the present file at `offset` just
+    /// before.
     ///
     /// - Returns: False after a read error.
     func restore(_ bytes: UnsafeMutableRawBufferPointer, at offset: Int) -> Bool
 }
 
-/// Bytes of a database's main file that are about to be overwritten or truncated. Valid only during the call that receives it.
+/// Bytes of a database's main file that are about to be overwritten or truncated. Valid only during the call that
+/// receives it.
 package struct PendingOverwrite {
     package let range: Range<Int>
     fileprivate let file: OpaquePointer?
@@ -36,8 +38,8 @@ final class MainFileHooks {
 }
 
 extension Connection {
-    /// Calls `body` before this connection changes its main file, which in WAL mode only a checkpoint does. `body` must not use
-    /// the connection.
+    /// Calls `body` before this connection changes its main file, which in WAL mode only a checkpoint does. `body` must
+    /// not use the connection.
     ///
     /// - Returns: False if the file is not open through our VFS.
     package func observeOverwrites(_ body: @escaping (PendingOverwrite) -> Void) -> Bool {
@@ -66,11 +68,13 @@ extension Connection {
             let bytes = UnsafeMutableRawBufferPointer(start: buffer, count: Int(amount))
             return MainFileHooks.of(context)?.earlier?.restore(bytes, at: Int(offset)) == true ? 1 : 0
         }
-        let result = etclite_overlay_show(handle, Int64(earlier.size), restorer, Unmanaged.passUnretained(hooks).toOpaque())
+        let result = etclite_overlay_show(
+            handle, Int64(earlier.size), restorer, Unmanaged.passUnretained(hooks).toOpaque())
         guard result == 0 else { throw StorageError(extendedCode: result, message: "cannot read page 1", file: path) }
     }
 
-    /// Reads the main file, whatever the WAL holds, or the database that the `overlay` profile shows. Checksums are not verified.
+    /// Reads the main file, whatever the WAL holds, or the database that the `overlay` profile shows. Checksums are not
+    /// verified.
     package func readMainFile(at offset: Int, count: Int) throws(StorageError) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: count)
         let result =

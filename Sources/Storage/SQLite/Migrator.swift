@@ -26,7 +26,8 @@ package enum Migrator {
     /// The number of the latest applied migration; 0 for an empty file.
     package static func version(of connection: Connection) throws(StorageError) -> Int {
         let exists =
-            try connection.integer("SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'schema_migrations'") ?? 0
+            try connection.integer(
+                "SELECT count(*) FROM sqlite_schema WHERE type = 'table' AND name = 'schema_migrations'") ?? 0
         guard exists > 0 else { return 0 }
         return Int(try connection.integer("SELECT max(number) FROM schema_migrations") ?? 0)
     }
@@ -47,7 +48,9 @@ package enum Migrator {
                     + "run: sqlite3 \(connection.path) 'PRAGMA application_id = \(own.applicationID)'")
         }
         let known = catalogue.last?.number ?? 0
-        guard found <= known else { throw .newerFormat("\(connection.path) has a newer format, with schema number \(found)") }
+        guard found <= known else {
+            throw .newerFormat("\(connection.path) has a newer format, with schema number \(found)")
+        }
         return found
     }
 
@@ -63,8 +66,10 @@ package enum Migrator {
                 + "check the path, or use the program that wrote it")
     }
 
-    /// Applies the pending migrations up to `format`, each in a transaction that also records it. Returns their numbers.
-    package static func migrate(_ connection: Connection, _ catalogue: [Migration], upTo format: Int) throws(StorageError)
+    /// Applies the pending migrations up to `format`, each in a transaction that also records it. Returns their
+    /// numbers.
+    package static func migrate(_ connection: Connection, _ catalogue: [Migration], upTo format: Int)
+        throws(StorageError)
         -> [Int]
     {
         let found = try requireKnown(connection, catalogue)
@@ -80,7 +85,8 @@ package enum Migrator {
         try connection.execute("CREATE TABLE IF NOT EXISTS " + tableDefinition)
         try connection.execute(migration.sql)
         try connection.execute("PRAGMA application_id = \(migration.applicationID)")
-        // A second copy of the number, for salvage. The upper half, "et", tells it from a value that an operator has set.
+        // A second copy of the number, for salvage. The upper half, "et", tells it from a value that an operator has
+        // set.
         if migration.format > 1 { try connection.execute("PRAGMA user_version = \(0x6574 << 16 | migration.number)") }
         let record = try connection.prepare("INSERT INTO schema_migrations VALUES (?, ?, datetime('now'))")
         try record.run([.integer(Int64(migration.number)), .string(migration.title)])

@@ -9,7 +9,8 @@ extension Connection {
     /// True when the database has page checksums, and other programs can still write pages without them.
     package var needsSeal: Bool { etclite_page_checksum_needs_seal(handle) != 0 }
 
-    /// Makes the database read-only for other programs, and adds checksums to the pages in its WAL. A WAL must be empty.
+    /// Makes the database read-only for other programs, and adds checksums to the pages in its WAL. A WAL must be
+    /// empty.
     package func seal() throws(StorageError) {
         let version = try integer("PRAGMA user_version") ?? 0
         etclite_page_checksum_seal(handle)

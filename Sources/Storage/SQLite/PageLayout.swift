@@ -11,7 +11,8 @@ package struct PageLayout {
         groupPages = (pageBytes - (hasChecksums ? PageChecksum.bytes : 0)) / 5 + 1
     }
 
-    /// The page of the pointer map that describes a page after the first. For a page of the map, that is the page itself.
+    /// The page of the pointer map that describes a page after the first. For a page of the map, that is the page
+    /// itself.
     package func mapPage(of number: Int) -> Int {
         let first = (number - 2) / groupPages * groupPages + 2
         return first == lockPage ? first + 1 : first

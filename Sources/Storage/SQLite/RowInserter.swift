@@ -1,5 +1,5 @@
-/// Inserts rows with multi-row statements where possible. Starting and finishing a statement costs a fifth to a third as much as
-/// inserting a short row.
+/// Inserts rows with multi-row statements where possible. Starting and finishing a statement costs a fifth to a third
+/// as much as inserting a short row.
 ///
 ///     inserter.expect(rows.count)
 ///     for row in rows {
@@ -19,8 +19,8 @@ package final class RowInserter {
 
     /// - Parameters:
     ///   - columns: The number of columns in the table. Each row supplies all of them.
-    ///   - conflict: The upsert clause that follows the values. Without one, a failing row leaves the earlier rows in the table,
-    ///     so that SQLite needs no statement journal. The caller must roll back after an error.
+    ///   - conflict: The upsert clause that follows the values. Without one, a failing row leaves the earlier rows in
+    ///     the table, so that SQLite needs no statement journal. The caller must roll back after an error.
     package init(_ connection: Connection, into table: String, columns: Int, onConflict conflict: String? = nil)
         throws(StorageError)
     {
@@ -36,7 +36,7 @@ package final class RowInserter {
     package func expect(_ rows: Int) {
         expected = rows
         bound = -1
-     }
+    }
 
     /// The statement to bind the next row to, and the index of the last parameter before that row's.
     package func next() -> (Statement, before: Int32) {

@@ -11,7 +11,8 @@ package enum SQLiteLibrary {
     /// Whether SQL has `octet_length`, which measures a text without reading it.
     package static var hasOctetLength: Bool { sqlite3_libversion_number() >= 3_043_000 }
 
-    /// The reason why the loaded library must not be used, with the remedy; nil if it is usable. Tested once, in about 2 ms.
+    /// The reason why the loaded library must not be used, with the remedy; nil if it is usable. Tested once, in about
+    /// 2 ms.
     package static let problem: String? = {
         if let problem = versionProblem(number: sqlite3_libversion_number(), name: version) { return problem }
         guard let assumption = etclite_vfs_self_test() else { return nil }

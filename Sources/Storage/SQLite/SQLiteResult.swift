@@ -17,11 +17,11 @@ package struct SQLiteResult: CustomStringConvertible, Sendable {
     /// The `errno` of the failed system call; 0 if there was none.
     package let systemError: Int32
 
-    /// Whether the disk is full or the user's quota is exceeded. The transaction was rolled back, nothing is corrupt, and a retry
-    /// may succeed.
+    /// Whether the disk is full or the user's quota is exceeded. The transaction was rolled back, nothing is corrupt,
+    /// and a retry may succeed.
     ///
-    /// False for an fsync that failed for lack of space: the kernel may have dropped the dirty pages, and a retry would not
-    /// notice.
+    /// False for an fsync that failed for lack of space: the kernel may have dropped the dirty pages, and a retry would
+    /// not notice.
     package var isDiskFull: Bool {
         code == SQLITE_FULL || isWALIndexOutOfSpace
             || (code == SQLITE_IOERR && !isFailedSync && SQLiteResult.isOutOfSpace(systemError: systemError))
@@ -30,8 +30,8 @@ package struct SQLiteResult: CustomStringConvertible, Sendable {
     /// `SQLITE_BUSY`: another program has a write transaction open on the file.
     package var isLocked: Bool { code == SQLITE_BUSY }
 
-    /// `SQLITE_IOERR_SHMSIZE`: the WAL index (`-shm`) could not grow. SQLite does not keep the errno, but a full disk is the only
-    /// likely cause.
+    /// `SQLITE_IOERR_SHMSIZE`: the WAL index (`-shm`) could not grow. SQLite does not keep the errno, but a full disk
+    /// is the only likely cause.
     private var isWALIndexOutOfSpace: Bool { extendedCode == ResultCode.ioErrorSharedMemorySize }
 
     /// `EFBIG` comes from the process's file size limit, `ulimit -f`.
@@ -48,7 +48,9 @@ package struct SQLiteResult: CustomStringConvertible, Sendable {
     }
 
     /// Whether the file is corrupt or not a database.
-    package var isCorruption: Bool { code == SQLITE_CORRUPT || code == SQLITE_NOTADB || extendedCode == pageChecksumErrorCode }
+    package var isCorruption: Bool {
+        code == SQLITE_CORRUPT || code == SQLITE_NOTADB || extendedCode == pageChecksumErrorCode
+    }
 
     package var description: String {
         var text = "\(file): \(message) (SQLite \(extendedCode)"

@@ -16,8 +16,8 @@ package final class Statement {
     private let handle: OpaquePointer
     private let sql: String
     private let connection: Connection
-    /// The bytes that are bound, by position. SQLite reads them in place (SQLITE_STATIC) instead of allocating a copy: an array's
-    /// storage neither moves nor changes while this reference to it exists.
+    /// The bytes that are bound, by position. SQLite reads them in place (SQLITE_STATIC) instead of allocating a copy:
+    /// an array's storage neither moves nor changes while this reference to it exists.
     private var boundBytes: [ArraySlice<UInt8>]
     /// The size of the bytes that were bound since the bindings were last cleared.
     private var boundSize = 0
@@ -46,7 +46,9 @@ package final class Statement {
     package func bindNull(_ position: Int32) throws(StorageError) { try check(sqlite3_bind_null(handle, position)) }
 
     /// Binds bytes as TEXT, so that the `sqlite3` shell displays them. SQLite stores invalid UTF-8 unchanged.
-    package func bind(_ position: Int32, text bytes: [UInt8]) throws(StorageError) { try bind(position, text: bytes[...]) }
+    package func bind(_ position: Int32, text bytes: [UInt8]) throws(StorageError) {
+        try bind(position, text: bytes[...])
+    }
 
     package func bind(_ position: Int32, text bytes: ArraySlice<UInt8>) throws(StorageError) {
         // An empty array may have a nil address, which SQLite would bind as NULL.
@@ -59,11 +61,14 @@ package final class Statement {
         keep(bytes, at: position)
     }
 
-    package func bind(_ position: Int32, text: String) throws(StorageError) { try bind(position, text: Array(text.utf8)) }
+    package func bind(_ position: Int32, text: String) throws(StorageError) {
+        try bind(position, text: Array(text.utf8))
+    }
 
     package func bind(_ position: Int32, blob bytes: [UInt8]) throws(StorageError) {
         guard !bytes.isEmpty else { return try check(sqlite3_bind_zeroblob(handle, position, 0)) }
-        try check(bytes.withUnsafeBytes { sqlite3_bind_blob64(handle, position, $0.baseAddress, UInt64($0.count), nil) })
+        try check(
+            bytes.withUnsafeBytes { sqlite3_bind_blob64(handle, position, $0.baseAddress, UInt64($0.count), nil) })
         keep(bytes[...], at: position)
     }
 
@@ -72,7 +77,8 @@ package final class Statement {
         boundSize += bytes.count
     }
 
-    /// Clears all bindings if large values were bound, which a cached statement would otherwise retain until its next use.
+    /// Clears all bindings if large values were bound, which a cached statement would otherwise retain until its next
+    /// use.
     package func releaseLargeBindings() {
         guard boundSize > Self.maxBoundSize else { return }
         sqlite3_clear_bindings(handle)
@@ -105,7 +111,8 @@ package final class Statement {
         try run()
     }
 
-    /// Binds `values` to the parameters in order, and runs the statement. It allocates, so it is not for the rows of keys.
+    /// Binds `values` to the parameters in order, and runs the statement. It allocates, so it is not for the rows of
+    /// keys.
     package func run(_ values: [SQLValue]) throws(StorageError) {
         for (position, value) in zip(Int32(1)..., values) {
             switch value {

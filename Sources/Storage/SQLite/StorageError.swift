@@ -19,7 +19,8 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
 
     /// Classifies a result of SQLite. For the parameters, see `SQLiteResult`.
     package init(extendedCode: Int32, message: String, file: String, sql: String? = nil, systemError: Int32 = 0) {
-        let error = SQLiteResult(extendedCode: extendedCode, message: message, file: file, sql: sql, systemError: systemError)
+        let error = SQLiteResult(
+            extendedCode: extendedCode, message: message, file: file, sql: sql, systemError: systemError)
         // A stale page has brought back a row. Healing checks the file before it replaces it.
         let isStaleRow = extendedCode == ResultCode.constraintPrimaryKey && error.file.hasSuffix("/member/tree.db")
         if error.isDiskFull {
@@ -42,7 +43,7 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
     package var description: String {
         switch self {
         case .rejected(let text): text
-        case .newerFormat(let text): 
+        case .newerFormat(let text):
             "\(text): this release does not support it, and a finalized upgrade cannot be rolled back. Use the newer release. "
                 + "To see which one the other members have, run: etclitectl upgrade status"
         case .diskFull(let text): "no space left on the device: \(text)"

@@ -1,7 +1,7 @@
 import CVFS
 
-/// Divides what the calling thread writes into small slices, each of which is synced and followed by a pause. The kernel would
-/// otherwise send all of it to the disk at once, ahead of the Raft log's next fsync.
+/// Divides what the calling thread writes into small slices, each of which is synced and followed by a pause. The
+/// kernel would otherwise send all of it to the disk at once, ahead of the Raft log's next fsync.
 package enum ThreadPacing {
     /// The size of a slice of sequential writing.
     package static let sliceBytes = Int(ETCLITE_SLICE_REQUESTS) * Int(ETCLITE_REQUEST_BYTES)
@@ -13,7 +13,7 @@ package enum ThreadPacing {
         init(_ run: @escaping () -> Void, _ isBehind: @escaping () -> Bool) {
             self.run = run
             self.isBehind = isBehind
-         }
+        }
     }
 
     /// - Parameter isBehind: While it returns true, SQLite writes in much larger slices.

@@ -4,8 +4,8 @@ import Synchronization
 
 /// Lets another thread see whether one that writes to a disk still advances.
 ///
-/// A thread advances if it makes calls through the VFS or uses the CPU. No wait is timed, so every kind counts: a write, a rename,
-/// a page fault in the WAL index, or a lock that another blocked thread holds.
+/// A thread advances if it makes calls through the VFS or uses the CPU. No wait is timed, so every kind counts: a
+/// write, a rename, a page fault in the WAL index, or a lock that another blocked thread holds.
 package final class ThreadProgress: Sendable {
     private let steps = Atomic<UInt64>(0)
     private let isIdle = Atomic<Bool>(true)
@@ -24,7 +24,9 @@ package final class ThreadProgress: Sendable {
         if pthread_getcpuclockid(pthread_self(), &clock) == 0 { cpuClock.store(clock, ordering: .relaxed) }
         etclite_thread_progress().pointee = etclite_progress(
             report: { context, nanoseconds in
-                if let context { Unmanaged<ThreadProgress>.fromOpaque(context).takeUnretainedValue().record(nanoseconds) }
+                if let context {
+                    Unmanaged<ThreadProgress>.fromOpaque(context).takeUnretainedValue().record(nanoseconds)
+                }
             }, context: Unmanaged.passUnretained(self).toOpaque())
         isIdle.store(false, ordering: .relaxed)
         body()
@@ -48,7 +50,8 @@ package final class ThreadProgress: Sendable {
         progress.report?(progress.context, -1)
     }
 
-    /// Calls `fsync` or `fdatasync` as one step of the calling thread, so that several syncs never count as one long wait.
+    /// Calls `fsync` or `fdatasync` as one step of the calling thread, so that several syncs never count as one long
+    /// wait.
     ///
     /// - Returns: False, with `errno` set, if it fails.
     package static func sync(_ descriptor: Int32, isDataOnly: Bool) -> Bool {
@@ -72,7 +75,8 @@ package final class ThreadProgress: Sendable {
         // Without that clock the time stays zero, and only the steps count.
         if clock != 0 { clock_gettime(clock, &time) }
         let now = (
-            steps: steps.load(ordering: .relaxed), cpuNanoseconds: Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
+            steps: steps.load(ordering: .relaxed),
+            cpuNanoseconds: Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
         )
         let before = sampled.withLock { exchange(&$0, with: now) }
         return now.steps == before.steps && now.cpuNanoseconds - before.cpuNanoseconds < Self.minCPUNanoseconds

@@ -9,7 +9,7 @@ package struct WALPosition: Equatable, Sendable {
     package init(generation: UInt64, frames: Int) {
         self.generation = generation
         self.frames = frames
-     }
+    }
 }
 
 extension Connection {
@@ -20,7 +20,8 @@ extension Connection {
         return (WALPosition(generation: index.salts, frames: Int(index.frames)), index.copied >= index.frames)
     }
 
-    /// The numbers of the pages in committed frames, which count from 0; fewer without a WAL index. For the only writer.
+    /// The numbers of the pages in committed frames, which count from 0; fewer without a WAL index. For the only
+    /// writer.
     package func pages(ofFrames frames: Range<Int>) -> [UInt32] {
         var pages = [UInt32](repeating: 0, count: frames.count)
         let count = etclite_wal_read_page_numbers(handle, UInt32(frames.lowerBound), UInt32(frames.count), &pages)

@@ -15,7 +15,9 @@ package struct AppliedBatchBuilder {
     package var count: Int { results.count }
 
     /// Adds the entry that `machine` has just applied.
-    package mutating func add(_ entry: LogEntry, _ outcome: AppliedOutcome, of machine: StateMachine, nanoseconds: Int64 = 0) {
+    package mutating func add(
+        _ entry: LogEntry, _ outcome: AppliedOutcome, of machine: StateMachine, nanoseconds: Int64 = 0
+    ) {
         switch outcome {
         case .membership: members = machine.members
         case .v2Auth, .v3Auth(.success(.done)): authStores = machine.access
@@ -36,11 +38,12 @@ package struct AppliedBatchBuilder {
             results = []
             members = nil
             authStores = nil
-         }
+        }
         machine.publish()
         var batch = AppliedBatch(
             upTo: machine.applied, newestTime: machine.time, keysIndex: machine.tree.index, nanoseconds: nanoseconds,
-            results: results, earliestExpiration: machine.earliestExpiration, revisions: machine.revisions, members: members,
+            results: results, earliestExpiration: machine.earliestExpiration, revisions: machine.revisions,
+            members: members,
             authStores: authStores)
         batch.ttlClockOffset = machine.ttlClockOffset
         return batch
@@ -51,7 +54,8 @@ extension AppliedState {
     package init(_ machine: StateMachine) {
         self.init(
             position: machine.applied, newestTime: machine.time, keysIndex: machine.tree.index,
-            earliestExpiration: machine.earliestExpiration, members: machine.members, clusterVersion: machine.clusterVersion,
+            earliestExpiration: machine.earliestExpiration, members: machine.members,
+            clusterVersion: machine.clusterVersion,
             authStores: machine.access, revisions: machine.revisions, leases: machine.leases)
         ttlClockOffset = machine.ttlClockOffset
         format = machine.format

@@ -1,7 +1,7 @@
 import V2Store
 
-/// A blocked Bloom filter (Putze, Sanders, Singler: *Cache-, Hash- and Space-Efficient Bloom Filters*, 2007). Each key sets one
-/// bit in each of the eight words of one block, so a lookup touches one CPU cache line per segment.
+/// A blocked Bloom filter (Putze, Sanders, Singler: *Cache-, Hash- and Space-Efficient Bloom Filters*, 2007). Each key
+/// sets one bit in each of the eight words of one block, so a lookup touches one CPU cache line per segment.
 ///
 /// A filter cannot be rehashed, so it grows by adding segments, each four times as large as the previous one.
 package struct BloomFilter {
@@ -56,9 +56,12 @@ package struct BloomFilter {
     }
 
     /// Selects the block with the upper half of the hash.
-    private static func blockIndex(of hash: UInt64, among count: Int) -> Int { Int(((hash >> 32) * UInt64(count)) >> 32) }
+    private static func blockIndex(of hash: UInt64, among count: Int) -> Int {
+        Int(((hash >> 32) * UInt64(count)) >> 32)
+    }
 
-    /// Multiplies the lower half of the hash by eight odd numbers; the top five bits of each product select the bit in one word.
+    /// Multiplies the lower half of the hash by eight odd numbers; the top five bits of each product select the bit in
+    /// one word.
     private static func bits(of hash: UInt64) -> Block {
         Block(repeating: 1) &<< ((Block(repeating: UInt32(truncatingIfNeeded: hash)) &* factors) &>> 27)
     }

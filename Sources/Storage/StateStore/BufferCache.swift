@@ -24,12 +24,12 @@ protocol CacheGeneration {
 ///     frozen    is being flushed             old     the changes in `frozen`, and earlier reads
 ///     tree.db   as last committed
 ///
-/// A write buffer is an ordered list of changes and is not searched. Each change is also in a generation, which holds rows read
-/// from the database too. A lookup tries `young`, then `old`, then the database.
+/// A write buffer is an ordered list of changes and is not searched. Each change is also in a generation, which holds
+/// rows read from the database too. A lookup tries `young`, then `old`, then the database.
 ///
-/// When `active` is frozen, `young` becomes `old`, and the previous `old` is dropped. That is safe because a buffer is frozen
-/// only after the previous one was committed. Entries that are used again are promoted from `old` to `young`. Evicting entries
-/// one at a time instead (CLOCK) cost 2 µs more per write.
+/// When `active` is frozen, `young` becomes `old`, and the previous `old` is dropped. That is safe because a buffer is
+/// frozen only after the previous one was committed. Entries that are used again are promoted from `old` to `young`.
+/// Evicting entries one at a time instead (CLOCK) cost 2 µs more per write.
 struct BufferCache<Generation: CacheGeneration> {
     var young = Generation(expected: 0)
     var old = Generation(expected: 0)
@@ -59,7 +59,8 @@ struct BufferCache<Generation: CacheGeneration> {
 
     /// Accounts for a row that was read from the database. Returns true if it may be added to `young`.
     ///
-    /// - Parameter areBuffersEmpty: Whether all changes are flushed. Only entries that the database also has may be evicted.
+    /// - Parameter areBuffersEmpty: Whether all changes are flushed. Only entries that the database also has may be
+    ///   evicted.
     mutating func admitRead(bytes: Int, areBuffersEmpty: @autoclosure () -> Bool) -> Bool {
         if bytesRead + bytes > Self.maxBytesRead {
             guard areBuffersEmpty() else { return false }
@@ -73,8 +74,8 @@ struct BufferCache<Generation: CacheGeneration> {
         return true
     }
 
-    /// Starts the generation of the next buffer, when the active one is frozen. Returns the evicted generation so that another
-    /// thread can free it.
+    /// Starts the generation of the next buffer, when the active one is frozen. Returns the evicted generation so that
+    /// another thread can free it.
     ///
     /// - Parameter keepsYoung: Lets the young generation serve the next buffer too, and evicts nothing.
     mutating func startNextBuffer(expected: Int, keepsYoung: Bool = false) -> Generation {
@@ -95,13 +96,15 @@ struct BufferCache<Generation: CacheGeneration> {
             old = Generation(expected: 0)
             bytesRead = 0
             bytesPromoted = 0
-         }
+        }
         return [young, old]
     }
 }
 
 extension NodeCache: CacheGeneration {
-    static func bytes(of value: CachedNode, at path: TreePath) -> Int { 160 + path.bytes.count + (value.node?.value.count ?? 0) }
+    static func bytes(of value: CachedNode, at path: TreePath) -> Int {
+        160 + path.bytes.count + (value.node?.value.count ?? 0)
+    }
     init(expected: Int) { self.init(minimumCapacity: expected) }
     func find(_ key: Key) -> Value? { self[key] }
     mutating func set(_ value: consuming Value, at key: Key) { self[key] = value }

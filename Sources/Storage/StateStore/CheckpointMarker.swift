@@ -6,13 +6,15 @@ import StorageFiles
 
 /// The file `tree.db-checkpoint`, which tells at start-up whether `tree.db` can mix pages of two transactions.
 ///
-/// Such pages all have valid checksums, so only a full verification finds them. They arise in one way: a checkpoint has copied
-/// frames that the WAL no longer has, because of a bit flip or because the WAL was deleted. Frames that no checkpoint has reached
-/// may be lost freely, as they are in a power loss, because the Raft log has their changes.
+/// Such pages all have valid checksums, so only a full verification finds them. They arise in one way: a checkpoint has
+/// copied frames that the WAL no longer has, because of a bit flip or because the WAL was deleted. Frames that no
+/// checkpoint has reached may be lost freely, as they are in a power loss, because the Raft log has their changes.
 ///
-/// The invariant: **before a checkpoint copies anything, the WAL is synced and then the marker durably names the WAL's end.** So
+/// The invariant: **before a checkpoint copies anything, the WAL is synced and then the marker durably names the WAL's
+/// end.** So
 ///
-/// - a WAL of the marker's generation is sufficient if it is valid up to that end, and a power loss cannot make it shorter;
+/// - a WAL of the marker's generation is sufficient if it is valid up to that end, and a power loss cannot make it
+///   shorter;
 /// - a WAL of another generation was started after a complete checkpoint, and nothing has been copied from it;
 /// - without a WAL, the last checkpoint must have been completed, by this program or by a `sqlite3` shell.
 ///
@@ -28,7 +30,8 @@ package struct CheckpointMarker {
     private struct Record: Equatable {
         /// No checkpoint has copied a frame after this position. Nil if unknown.
         var end: WALPosition?
-        /// The applied index that the file shows once it has all of that WAL: nil during a checkpoint, 0 after a complete one.
+        /// The applied index that the file shows once it has all of that WAL: nil during a checkpoint, 0 after a
+        /// complete one.
         var applied: UInt64?
 
         var isComplete: Bool { applied == 0 }
@@ -39,13 +42,15 @@ package struct CheckpointMarker {
         init(end: WALPosition?, applied: UInt64?) {
             self.end = end
             self.applied = applied
-         }
+        }
 
         /// Anything invalid reads as a checkpoint in progress at an unknown position.
         init(_ text: String) {
             self.init(end: nil, applied: nil)
             let fields = text.split(separator: " ")
-            guard fields.count >= 3, let generation = UInt64(fields[0], radix: 16), let frames = Int(fields[1]) else { return }
+            guard fields.count >= 3, let generation = UInt64(fields[0], radix: 16), let frames = Int(fields[1]) else {
+                return
+            }
             let record = Record(end: WALPosition(generation: generation, frames: frames), applied: UInt64(fields[2]))
             if record.text == text { self = record }
         }
@@ -116,7 +121,8 @@ package struct CheckpointMarker {
         if isEmpty, walBytes == 0, read()?.isComplete != false { return try run(mode) }
         if isEmpty || wal?.isCheckpointed != true { try connection.syncWAL() }
         if wal?.isCheckpointed != true { try write(Record(end: wal?.position, applied: nil), isDurable: true) }
-        // A power loss must not leave an empty WAL beside the record of a checkpoint in progress, so truncation is a second step.
+        // A power loss must not leave an empty WAL beside the record of a checkpoint in progress, so truncation is a
+        // second step.
         let result = try run(mode == .truncate ? .full : mode)
         // A partial checkpoint of a file that has applied nothing must not read as complete.
         let record = Record(end: wal?.position, applied: result.isComplete ? 0 : applied.map { max(1, $0.value) })
@@ -133,12 +139,14 @@ package struct CheckpointMarker {
         return Record(String(decoding: files.read(path, 0, Record.bytes) ?? [], as: UTF8.self))
     }
 
-    /// A full disk or a lack of file descriptors must not prevent the checkpoint, which may be what relieves the disk. The marker
-    /// is then left in a state that proves nothing.
+    /// A full disk or a lack of file descriptors must not prevent the checkpoint, which may be what relieves the disk.
+    /// The marker is then left in a state that proves nothing.
     private func write(_ record: Record, isDurable: Bool) throws(StorageError) {
         // A new marker gets its name last, because an empty one would cost a verification.
         let target = exists ? path : path + ".partial"
-        if record.end != nil, try Self.overwrite(target, with: Array(record.text.utf8), isDurable: isDurable || target != path) {
+        if record.end != nil,
+            try Self.overwrite(target, with: Array(record.text.utf8), isDurable: isDurable || target != path)
+        {
             if target == path { return }
             do { return try FileOperations.rename(target, to: path) } catch .diskFull {} catch { throw error }
         }
@@ -149,7 +157,8 @@ package struct CheckpointMarker {
         _ = try Self.overwrite(path, with: [], isDurable: true)
     }
 
-    /// Returns false for a lack of space or descriptors, and if the directory was removed, after which the server still serves reads.
+    /// Returns false for a lack of space or descriptors, and if the directory was removed, after which the server still
+    /// serves reads.
     private static func overwrite(_ path: String, with bytes: [UInt8], isDurable: Bool) throws(StorageError) -> Bool {
         var code: Int32 = 0
         if let files = FileSystem.simulated {

@@ -6,8 +6,9 @@ import V2Store
 
 /// Samples the state digests that members compare, at indexes that are the same on all members.
 ///
-/// Members apply in different batches and are rarely at the same index under load. So each keeps, for every power of two, the
-/// digest at the latest multiple of it. At any write rate, some of these last long enough for every member to report them.
+/// Members apply in different batches and are rarely at the same index under load. So each keeps, for every power of
+/// two, the digest at the latest multiple of it. At any write rate, some of these last long enough for every member to
+/// report them.
 struct DigestSampler {
     /// Ascending by index, and descending by the number of trailing zero bits of the index.
     private var samples: [StateDigest] = []

@@ -1,10 +1,11 @@
 import SQLite
 import StorageFiles
 
-/// One pass over the state database that zeroes the remains of deleted rows and empties the WAL. Flushes may run between its steps.
+/// One pass over the state database that zeroes the remains of deleted rows and empties the WAL. Flushes may run
+/// between its steps.
 ///
-/// SQLite moves whole pages, unused bytes included, when it balances a B-tree or vacuums. Each step therefore also cleans the pages
-/// that were written since the previous one. See "Erasing" in docs/architecture/storage.md.
+/// SQLite moves whole pages, unused bytes included, when it balances a B-tree or vacuums. Each step therefore also
+/// cleans the pages that were written since the previous one. See "Erasing" in docs/architecture/storage.md.
 package final class ErasurePass {
     package enum Progress: Sendable {
         case advanced, complete
@@ -69,6 +70,7 @@ package final class ErasurePass {
     }
 
     private func emptyWAL() throws(StorageError) -> Bool {
-        try store.reclaimSpace() && FileOperations.size(store.connection.path + "-wal") == 0 && !store.connection.needsSeal
+        try store.reclaimSpace() && FileOperations.size(store.connection.path + "-wal") == 0
+            && !store.connection.needsSeal
     }
 }

@@ -1,12 +1,12 @@
 import StorageFiles
 
-/// A Bloom filter of the keys on disk. It avoids the database lookup for a key that does not exist, which is half of the apply
-/// thread's cost for a new key in a small store. Among 2,800,000 cached keys, a new random one took that thread 5 µs with the filter
-/// and 35 µs without.
+/// A Bloom filter of the keys on disk. It avoids the database lookup for a key that does not exist, which is half of
+/// the apply thread's cost for a new key in a small store. Among 2,800,000 cached keys, a new random one took that
+/// thread 5 µs with the filter and 35 µs without.
 ///
-/// New keys are inserted as they are created. Existing keys load lazily, 256 per 16 lookup misses; until all are loaded, every
-/// lookup goes to SQLite. After that, each stored key was either inserted or existed throughout and was loaded. A deleted key may
-/// stay in the filter, which only costs a lookup.
+/// New keys are inserted as they are created. Existing keys load lazily, 256 per 16 lookup misses; until all are
+/// loaded, every lookup goes to SQLite. After that, each stored key was either inserted or existed throughout and was
+/// loaded. A deleted key may stay in the filter, which only costs a lookup.
 package struct KeyExistenceFilter {
     private enum Phase {
         /// All stored keys up to this one are loaded.
@@ -34,8 +34,8 @@ package struct KeyExistenceFilter {
 
     /// - Parameters:
     ///   - maxSegments: As in `BloomFilter`.
-    ///   - freeSegments: Beyond these, the filter grows only while most of its keys still exist. Otherwise a small store whose keys
-    ///     keep changing would end up with the filter of a large one.
+    ///   - freeSegments: Beyond these, the filter grows only while most of its keys still exist. Otherwise a small
+    ///     store whose keys keep changing would end up with the filter of a large one.
     package init(maxSegments: Int = 5, freeSegments: Int = 5) {
         self.maxSegments = maxSegments
         self.freeSegments = freeSegments
@@ -61,8 +61,8 @@ package struct KeyExistenceFilter {
 
     package mutating func recordDeletions(_ count: Int) { deletions += count }
 
-    /// The keys that the next loads will read, once for every few loads. Another thread may bring their pages into the kernel's
-    /// cache.
+    /// The keys that the next loads will read, once for every few loads. Another thread may bring their pages into the
+    /// kernel's cache.
     package mutating func takeReadAhead() -> (after: [UInt8], count: Int)? {
         guard loads >= nextReadAhead, case .loading(let last) = phase else { return nil }
         nextReadAhead = loads + Self.loadsPerReadAhead
@@ -80,8 +80,8 @@ package struct KeyExistenceFilter {
 
     /// Records a database lookup that found nothing, and periodically loads more keys.
     ///
-    /// - Parameter read: Returns the next `count` stored keys after `last`, in storage order. It may stop once they have
-    ///   `bytesPerLoad` in all.
+    /// - Parameter read: Returns the next `count` stored keys after `last`, in storage order. It may stop once they
+    ///   have `bytesPerLoad` in all.
     package mutating func recordMiss(
         _ read: (_ last: [UInt8], _ count: Int) throws(StorageError) -> [[UInt8]]
     ) throws(StorageError) {

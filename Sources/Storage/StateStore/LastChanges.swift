@@ -1,10 +1,10 @@
 import MVCC
 
-/// The first and last change of each key in a list of changes, sorted by key. Writing in key order makes neighbouring keys share
-/// pages, and gives the same result regardless of flush boundaries.
+/// The first and last change of each key in a list of changes, sorted by key. Writing in key order makes neighbouring
+/// keys share pages, and gives the same result regardless of flush boundaries.
 ///
-/// The keys are first copied into one buffer. Sorting compares each key about a dozen times, and on scattered heap allocations
-/// each comparison would cost a cache miss and a retain.
+/// The keys are first copied into one buffer. Sorting compares each key about a dozen times, and on scattered heap
+/// allocations each comparison would cost a cache miss and a retain.
 struct LastChanges {
     /// The list indexes of one key's first and last change.
     struct Indexes {

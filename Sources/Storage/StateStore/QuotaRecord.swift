@@ -4,7 +4,8 @@ import SQLite
 
 /// The cap of the default quota under which a store has grown, and whether it is exempt from it.
 ///
-/// It is kept in the header of `tree.db`, so every copy of the file has it. See docs/architecture/quota.md#exempt-stores.
+/// It is kept in the header of `tree.db`, so every copy of the file has it. See
+/// docs/architecture/quota.md#exempt-stores.
 package struct QuotaRecord: Equatable, Sendable {
     /// A size on a logarithmic scale of 15 bits, so that two fit in the header's field. One step is 0.14 %.
     private struct Size: Equatable {
@@ -44,7 +45,8 @@ package struct QuotaRecord: Equatable, Sendable {
         }
     }
 
-    /// Decodes the header's field, whose sign is the exemption. Fails if it holds no record, or if the store has outgrown it.
+    /// Decodes the header's field, whose sign is the exemption. Fails if it holds no record, or if the store has
+    /// outgrown it.
     init?(field: Int64, bytes: Int) {
         guard (1..<1 << (2 * Size.bits)).contains(abs(field)) else { return nil }
         let (cap, size) = abs(field).quotientAndRemainder(dividingBy: 1 << Size.bits)
@@ -67,6 +69,8 @@ extension QuotaRecord {
         // In later formats the field holds the schema number.
         guard format == FormatVersion.initial else { return }
         let field = field(bytes: try connection.bytesInUse())
-        if try connection.integer("PRAGMA user_version") != field { try connection.execute("PRAGMA user_version = \(field)") }
+        if try connection.integer("PRAGMA user_version") != field {
+            try connection.execute("PRAGMA user_version = \(field)")
+        }
     }
 }

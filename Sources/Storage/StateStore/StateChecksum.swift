@@ -3,11 +3,12 @@ import Codec
 import MVCC
 import Members
 
-/// The `state.checksum` column. It shows that these come from the same transaction: the `state` and `members` rows, users and
-/// roles, the first and last event index, and the MVCC counters and leases.
+/// The `state.checksum` column. It shows that these come from the same transaction: the `state` and `members` rows,
+/// users and roles, the first and last event index, and the MVCC counters and leases.
 ///
-/// The state hash covers only nodes and keys. But the members decide whether a membership entry takes effect, and `keys_index`
-/// decides a node's index. If either came from another transaction, this member's responses and hashes would diverge.
+/// The state hash covers only nodes and keys. But the members decide whether a membership entry takes effect, and
+/// `keys_index` decides a node's index. If either came from another transaction, this member's responses and hashes
+/// would diverge.
 struct StateChecksum {
     /// The first and last index in `events`; zeros if it is empty.
     typealias EventRange = (first: Int64, last: Int64)
@@ -69,7 +70,9 @@ struct StateChecksum {
             let skipped = state.revisions.skipped
             if !skipped.isEmpty { StateChecksum.add("\(skipped.lowerBound)-\(skipped.upperBound)", to: &sum) }
         }
-        if state.forgetting != Forgetting() { StateChecksum.add("\(state.forgetting.entry) \(state.forgetting.upTo)", to: &sum) }
+        if state.forgetting != Forgetting() {
+            StateChecksum.add("\(state.forgetting.entry) \(state.forgetting.upTo)", to: &sum)
+        }
         if state.ttlClockOffset != 0 { StateChecksum.add("\(state.ttlClockOffset)", to: &sum) }
         for text in [
             "\(state.applied.index)", "\(state.applied.term)", "\(state.time)", "\(state.keysIndex)", state.hash.hex,

@@ -26,7 +26,8 @@ package final class StateImport {
         reader = try store.reader()
         tree = KeyTree(table: BufferedNodeTable(reader: reader, hash: store.state.hash), index: 0)
         keys = MVCCStore(
-            table: BufferedMVCCTable(reader: reader, store.state.revisions, leases: try StoredLeases(reader.connection)))
+            table: BufferedMVCCTable(reader: reader, store.state.revisions, leases: try StoredLeases(reader.connection))
+        )
     }
 
     // MARK: Stored state
@@ -40,7 +41,8 @@ package final class StateImport {
     /// Sets the v2 index.
     package func advance(toIndex index: UInt64) { tree = KeyTree(table: tree.table, index: index) }
 
-    /// Adds a change to the MVCC store. Changes must come in revision order and after their leases. Version 0 is a deletion.
+    /// Adds a change to the MVCC store. Changes must come in revision order and after their leases. Version 0 is a
+    /// deletion.
     package func add(_ state: KeyValue) throws(StorageError) {
         if state.version == 0 {
             try keys.table.delete(state, at: state.modified)
@@ -74,7 +76,9 @@ package final class StateImport {
         try flushIfFull()
     }
 
-    package func isDirectory(_ path: TreePath) throws(StorageError) -> Bool { try tree.table.node(at: path)?.isDirectory == true }
+    package func isDirectory(_ path: TreePath) throws(StorageError) -> Bool {
+        try tree.table.node(at: path)?.isDirectory == true
+    }
 
     package var revision: Int64 { keys.current }
 
@@ -96,7 +100,8 @@ package final class StateImport {
         let nodes = tree.table.active
         let changes = keys.table.active
         guard
-            nodes.count + changes.changes.count >= Self.maxBufferedChanges || nodes.bytes + changes.bytes >= Self.maxBufferedBytes
+            nodes.count + changes.changes.count >= Self.maxBufferedChanges
+                || nodes.bytes + changes.bytes >= Self.maxBufferedBytes
         else { return }
         try flush(at: LogPosition(index: Index(flushCount + 1), term: 1))
     }
@@ -129,7 +134,8 @@ package final class StateImport {
     }
 }
 
-/// Sorts keys by revision in a scratch file, because `StateImport` needs that order and a listing may not fit in memory.
+/// Sorts keys by revision in a scratch file, because `StateImport` needs that order and a listing may not fit in
+/// memory.
 package final class RevisionSorter {
     private let connection: Connection
     private let insert: Statement
@@ -138,7 +144,8 @@ package final class RevisionSorter {
     package init(_ path: String) throws(StorageError) {
         let connection = try Connection(path, as: .scratch)
         // Without the index, SQLite would sort the values in memory.
-        let schema = "CREATE TABLE keys(key, value, created, modified, version, lease); CREATE INDEX sorted ON keys(modified)"
+        let schema =
+            "CREATE TABLE keys(key, value, created, modified, version, lease); CREATE INDEX sorted ON keys(modified)"
         try connection.execute(schema + "; BEGIN")
         insert = try connection.prepare("INSERT INTO keys VALUES (?, ?, ?, ?, ?, ?)")
         self.connection = connection

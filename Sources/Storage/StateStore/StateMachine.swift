@@ -6,9 +6,9 @@ import Raft
 import StorageFiles
 import V2Store
 
-/// The replicated state machine. Applies log entries to the v2 store, the MVCC store, auth and membership, for the server, the
-/// offline tools and the simulator. The same entries produce the same state, byte for byte; the only clock is the entry's
-/// timestamp.
+/// The replicated state machine. Applies log entries to the v2 store, the MVCC store, auth and membership, for the
+/// server, the offline tools and the simulator. The same entries produce the same state, byte for byte; the only clock
+/// is the entry's timestamp.
 ///
 /// Confined to one thread.
 package final class StateMachine {
@@ -25,15 +25,16 @@ package final class StateMachine {
     /// This member. Ranges in other members' transactions are not evaluated, because no client
     /// here awaits them. Nil evaluates all.
     package var localMember: MemberID?
-    /// The limit on the ranges and previous states in the response to a write. The server takes it from its memory budget.
+    /// The limit on the ranges and previous states in the response to a write. The server takes it from its memory
+    /// budget.
     package var maxResponseBytes = 64 << 20
     /// Whether write buffers carry what `HistoryWriter` needs. Set it before applying anything.
     package var isRecording: Bool {
         get { tree.table.isRecording }
         set { tree.table.isRecording = newValue }
     }
-    /// A v3 deletion that reaches this limit is left to the flush, and its keys stay in `state.hash` until then. Nil keeps the
-    /// hash exact at all times.
+    /// A v3 deletion that reaches this limit is left to the flush, and its keys stay in `state.hash` until then. Nil
+    /// keeps the hash exact at all times.
     package var largeDeletionLimit: LargeDeletionLimit? {
         get { mvccStore.table.largeDeletionLimit }
         set { mvccStore.table.largeDeletionLimit = newValue }
@@ -62,8 +63,8 @@ package final class StateMachine {
     /// Starts from the state that `reader` shows.
     ///
     /// - Parameters:
-    ///   - maxHashedSubtreeNodes: When a larger subtree is removed, its stored nodes stay in `state.hash` until the flush, so
-    ///     that the removal is fast on this thread. Nil keeps the hash exact at all times.
+    ///   - maxHashedSubtreeNodes: When a larger subtree is removed, its stored nodes stay in `state.hash` until the
+    ///     flush, so that the removal is fast on this thread. Nil keeps the hash exact at all times.
     ///   - leases: The result of `StateWriter.takeLeases`; nil reads them.
     package init(
         reader: StateReader, maxV2Events: Int, maxV2EventBytes: Int = EventWindow.defaultMaxBytes,
@@ -87,7 +88,8 @@ package final class StateMachine {
         timeline = try reader.timeline()
         members = try reader.members()
         access = try reader.access()
-        eventWindow = try reader.eventWindow(maxEvents: maxV2Events, maxBytes: maxV2EventBytes, keysIndex: state.keysIndex)
+        eventWindow = try reader.eventWindow(
+            maxEvents: maxV2Events, maxBytes: maxV2EventBytes, keysIndex: state.keysIndex)
         earliestExpiration = try reader.earliestExpiration()
         self.reader = reader
     }
@@ -95,8 +97,10 @@ package final class StateMachine {
     package var state: StateMetadata {
         var hash = tree.table.hash
         hash.add(mvccStore.table.hash)
-        var state = StateMetadata(applied: applied, time: time, keysIndex: tree.index, hash: hash, clusterVersion: clusterVersion)
-        state.revisions = MVCCCounters(current: mvccStore.current, compacted: mvccStore.compacted, change: mvccStore.table.change)
+        var state = StateMetadata(
+            applied: applied, time: time, keysIndex: tree.index, hash: hash, clusterVersion: clusterVersion)
+        state.revisions = MVCCCounters(
+            current: mvccStore.current, compacted: mvccStore.compacted, change: mvccStore.table.change)
         state.revisions.skipped = mvccStore.skipped
         state.format = format
         state.ttlClockOffset = ttlClockOffset
@@ -122,7 +126,8 @@ package final class StateMachine {
         case .mvcc: outcome = try applyMVCC(entry)
         case .v3Auth: outcome = try applyV3Auth(entry)
         case nil:
-            throw .rejected("log index \(entry.index) has entry kind \(entry.payload.kind), which this version does not support")
+            throw .rejected(
+                "log index \(entry.index) has entry kind \(entry.payload.kind), which this version does not support")
         }
         applied = entry.position
         if entry.payload.time != 0 { time = entry.payload.time }
@@ -136,7 +141,8 @@ package final class StateMachine {
         return outcome
     }
 
-    /// Recent digests of the state in ascending order, for comparison with other members. The cost does not depend on the data.
+    /// Recent digests of the state in ascending order, for comparison with other members. The cost does not depend on
+    /// the data.
     package func digests() -> [StateDigest] {
         let current = currentDigest()
         return sampler.digests(with: current)
@@ -216,10 +222,14 @@ package final class StateMachine {
     }
 
     private func applyMembership(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
-        guard let change = MembershipCodec.decode(entry.payload) else { throw unsupportedFormat(of: entry, kind: "membership") }
-        if let rejection = MembershipRules.rejection(of: change, in: members) { return .membershipRejected(change, rejection) }
-        // The leader voided the entry, for a reason of its own or, by mistake, based on a different membership. Either way Raft
-        // has not counted the change on any member, so it must not take effect.
+        guard let change = MembershipCodec.decode(entry.payload) else {
+            throw unsupportedFormat(of: entry, kind: "membership")
+        }
+        if let rejection = MembershipRules.rejection(of: change, in: members) {
+            return .membershipRejected(change, rejection)
+        }
+        // The leader voided the entry, for a reason of its own or, by mistake, based on a different membership. Either
+        // way Raft has not counted the change on any member, so it must not take effect.
         guard !MembershipCodec.isVoid(entry.payload) else {
             return .membershipRejected(change, MembershipRules.reasonForVoiding(change, in: members))
         }
@@ -238,7 +248,8 @@ package final class StateMachine {
         recordEvent(
             Event(
                 .cluster, index: index, path: .root,
-                node: TreeNode(isDirectory: true, created: index, modified: index), previous: nil, time: entry.payload.time))
+                node: TreeNode(isDirectory: true, created: index, modified: index), previous: nil,
+                time: entry.payload.time))
         return .membership(change)
     }
 
@@ -248,7 +259,9 @@ package final class StateMachine {
     }
 
     private func applyV2Auth(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
-        guard let command = V2AuthCodec.decode(entry.payload) else { throw unsupportedFormat(of: entry, kind: "v2Auth") }
+        guard let command = V2AuthCodec.decode(entry.payload) else {
+            throw unsupportedFormat(of: entry, kind: "v2Auth")
+        }
         let client = Requester(entry.payload.client)
         // Check again at apply time, where all members agree: the permission may have been revoked since the proposal.
         guard access.v2.isRoot(client.user) else { return .denied }
@@ -267,7 +280,9 @@ package final class StateMachine {
     }
 
     private func applyV3Auth(_ entry: LogEntry) throws(StorageError) -> AppliedOutcome {
-        guard let command = V3AuthCodec.decode(entry.payload) else { throw unsupportedFormat(of: entry, kind: "v3Auth") }
+        guard let command = V3AuthCodec.decode(entry.payload) else {
+            throw unsupportedFormat(of: entry, kind: "v3Auth")
+        }
         // A client that is logging in is not authenticated yet.
         if case .logIn = command { return .v3Auth(access.v3.apply(command)) }
         guard access.v3.isRoot(Requester(entry.payload.client).user) else { return .denied }
@@ -286,11 +301,15 @@ package final class StateMachine {
         }
     }
 
-    /// Any key of a lease on which the user lacks the permission. It reads at most one row of each range that the user is granted.
-    private func deniedKey(ofLease id: Int64, to user: AuthName?, _ permission: PermissionType) throws(StorageError) -> [UInt8]? {
+    /// Any key of a lease on which the user lacks the permission. It reads at most one row of each range that the user
+    /// is granted.
+    private func deniedKey(ofLease id: Int64, to user: AuthName?, _ permission: PermissionType) throws(StorageError)
+        -> [UInt8]?
+    {
         if access.v3.allows(user, permission, KeyRange([0], .open)) { return nil }
         var denied: [UInt8]?
-        try mvccStore.table.visitKeys(ofLease: id, skipping: { access.v3.allowedRange(user, permission, around: $0) }) { key in
+        try mvccStore.table.visitKeys(ofLease: id, skipping: { access.v3.allowedRange(user, permission, around: $0) }) {
+            key in
             denied = key
             return false
         }
@@ -299,7 +318,8 @@ package final class StateMachine {
 
     /// Rechecks the permission. The handler checked it before proposing, but possibly against older auth state.
     ///
-    /// The entry does not record whether the key had a trailing slash, which patterns distinguish, so either form is accepted.
+    /// The entry does not record whether the key had a trailing slash, which patterns distinguish, so either form is
+    /// accepted.
     private func isAllowed(_ command: Command, _ payload: EntryPayload) -> Bool {
         // An entry without a client is internal.
         guard access.v2.isEnabled, !payload.client.isEmpty else { return true }
@@ -314,23 +334,27 @@ package final class StateMachine {
     package var isHashStale: Bool { tree.table.isHashStale || mvccStore.table.hasTombstones }
     /// Whether entries were applied since the last freeze.
     package var hasChanges: Bool { applied != frozenUpTo }
-    /// Whether other work waits until those changes are in the file: comparing the members after a large deletion, freeing space
-    /// after a compaction, forgetting, or making a snapshot that names a new member.
+    /// Whether other work waits until those changes are in the file: comparing the members after a large deletion,
+    /// freeing space after a compaction, forgetting, or making a snapshot that names a new member.
     package var hasPressingChanges: Bool { isHashStale || hasBufferedRemoval || tree.table.active.members != nil }
     package var isFlushing: Bool { tree.table.hasFrozen }
     package var bufferedChanges: Int { tree.table.active.count + mvccStore.table.active.changes.count }
     /// The approximate size of the changes that are applied but not yet committed to the state database.
-    package var unflushedBytes: Int { bufferedBytes + (tree.table.frozen?.bytes ?? 0) + (mvccStore.table.frozen?.bytes ?? 0) }
+    package var unflushedBytes: Int {
+        bufferedBytes + (tree.table.frozen?.bytes ?? 0) + (mvccStore.table.frozen?.bytes ?? 0)
+    }
     package var bufferedBytes: Int { tree.table.active.bytes + mvccStore.table.active.bytes }
 
-    /// Marks a point at which the caller has checked the size of the write buffer. If it grows much before the next one, smaller
-    /// deletions count as large too.
+    /// Marks a point at which the caller has checked the size of the write buffer. If it grows much before the next
+    /// one, smaller deletions count as large too.
     package func beginBatch() { mvccStore.table.beginBatch() }
 
-    /// Freezes the active write buffer and returns it for flushing; nil if it is empty or the previous flush is still running.
+    /// Freezes the active write buffer and returns it for flushing; nil if it is empty or the previous flush is still
+    /// running.
     package func freeze() -> WriteBuffer? {
         guard hasChanges, var buffer = tree.table.freeze(state) else { return nil }
-        assert(flushed == frozenUpTo && frozenUpTo.index < applied.index, "write buffers follow each other without a gap")
+        assert(
+            flushed == frozenUpTo && frozenUpTo.index < applied.index, "write buffers follow each other without a gap")
         buffer.revisions = mvccStore.table.freeze()
         buffer.timeline = timeline
         frozenUpTo = applied
@@ -338,7 +362,8 @@ package final class StateMachine {
         return buffer
     }
 
-    /// Records that the frozen buffer is committed. Returns it so that another thread can free it, which takes milliseconds.
+    /// Records that the frozen buffer is committed. Returns it so that another thread can free it, which takes
+    /// milliseconds.
     ///
     /// - Parameter removedHash: The result of `StateWriter.write`.
     package func completeFlush(removedHash: StateHash = StateHash()) -> WriteBuffer? {
@@ -349,8 +374,8 @@ package final class StateMachine {
         return buffer
     }
 
-    /// Drops the key caches once a burst of changes has been flushed, and returns them to be freed. Nil if they are small or new
-    /// changes are pending.
+    /// Drops the key caches once a burst of changes has been flushed, and returns them to be freed. Nil if they are
+    /// small or new changes are pending.
     package func dropCachesAfterBurst() -> (any Sendable)? {
         guard !hasChanges, !isFlushing else { return nil }
         tree.table.resetFilterIfFull()
@@ -385,7 +410,9 @@ package final class StateMachine {
     }
 
     /// The number of live keys.
-    package func keyCount() throws(StorageError) -> Int64 { try mvccStore.table.count(in: KeyRange([], .open), at: nil) }
+    package func keyCount() throws(StorageError) -> Int64 {
+        try mvccStore.table.count(in: KeyRange([], .open), at: nil)
+    }
 
     package var leases: LeaseTable { mvccStore.table.leases.table }
 
@@ -401,14 +428,16 @@ package final class StateMachine {
     {
         switch query.selection {
         case .all: try mvccStore.table.keys(ofLease: query.lease, below: limit)
-        case .anyDenied(let user, let permission): try deniedKey(ofLease: query.lease, to: user, permission).map { [$0] } ?? []
+        case .anyDenied(let user, let permission):
+            try deniedKey(ofLease: query.lease, to: user, permission).map { [$0] } ?? []
         }
     }
 
     /// The events in `ranges`, in order, for unsynced watchers. A revision is never split across calls.
     ///
     /// - Parameters:
-    ///   - revision: The first revision. It must not be below the compaction revision, whose own changes are still returned.
+    ///   - revision: The first revision. It must not be below the compaction revision, whose own changes are still
+    ///     returned.
     ///   - upTo: The last revision. It must not be above the current one.
     ///   - maxChanges: A soft limit on the changes scanned, whether or not they match.
     ///   - maxBytes: A soft limit on the size of the result, exceeded by at most one revision.
@@ -418,20 +447,23 @@ package final class StateMachine {
     ) throws(StorageError) -> (events: [MVCCEvent], next: Int64) {
         let found = try mvccStore.table.changes(
             BufferedMVCCTable.RevisionRequest(
-                first: revision, last: upTo, ranges: ranges, wantsPrevious: wantsPrevious, compacted: mvccStore.compacted,
+                first: revision, last: upTo, ranges: ranges, wantsPrevious: wantsPrevious,
+                compacted: mvccStore.compacted,
                 maxChanges: maxChanges,
                 maxBytes: maxBytes))
         return (found.events, found.next)
     }
 
-    /// Serves a catch-up query of unsynced watchers: the `changes` from `revision` towards the current one. If the watchers want
-    /// previous values, applied events carry them from now on.
+    /// Serves a catch-up query of unsynced watchers: the `changes` from `revision` towards the current one. If the
+    /// watchers want previous values, applied events carry them from now on.
     ///
     /// - Parameters:
-    ///   - pieceLimit: A revision that exceeds it is read by further calls, each with the `rest` of the last one as its `cursor`.
+    ///   - pieceLimit: A revision that exceeds it is read by further calls, each with the `rest` of the last one as its
+    ///     `cursor`.
     ///   - compacted: An earlier compaction revision to read at, if `isRetained` confirms that its rows still exist.
     package func catchUp(
-        from revision: Int64, cursor: RevisionCursor?, in ranges: [KeyRange], wantsPrevious: Bool, maxChanges: Int, maxBytes: Int,
+        from revision: Int64, cursor: RevisionCursor?, in ranges: [KeyRange], wantsPrevious: Bool, maxChanges: Int,
+        maxBytes: Int,
         pieceLimit: RangeLimit, compacted: Int64? = nil, isRetained: (Int64) -> Bool = { _ in false }
     ) throws(StorageError) -> RevisionChunk {
         if wantsPrevious { self.wantsPrevious = true }
@@ -439,7 +471,8 @@ package final class StateMachine {
         return try mvccStore.table.changes(
             BufferedMVCCTable.RevisionRequest(
                 first: first, last: cursor?.revision ?? mvccStore.current, ranges: ranges, wantsPrevious: wantsPrevious,
-                compacted: compacted ?? mvccStore.compacted, maxChanges: maxChanges, maxBytes: maxBytes, pieceLimit: pieceLimit,
+                compacted: compacted ?? mvccStore.compacted, maxChanges: maxChanges, maxBytes: maxBytes,
+                pieceLimit: pieceLimit,
                 cursor: cursor
             ), isRetained: isRetained)
     }
@@ -502,7 +535,8 @@ extension StateMachine {
     ///
     /// - Precondition: `isRevisionStored`.
     package func detachCatchUp(
-        from revision: Int64, cursor: RevisionCursor?, in ranges: [KeyRange], wantsPrevious: Bool, maxChanges: Int, maxBytes: Int,
+        from revision: Int64, cursor: RevisionCursor?, in ranges: [KeyRange], wantsPrevious: Bool, maxChanges: Int,
+        maxBytes: Int,
         pieceLimit: RangeLimit, compacted: Int64
     ) -> DetachedCatchUp {
         DetachedCatchUp(

@@ -35,7 +35,8 @@ package struct StateMetadata: Equatable, Sendable {
     }
 }
 
-/// The sum of all `etclitectl forget` commands so far. It is part of the replicated state, so a snapshot carries it too.
+/// The sum of all `etclitectl forget` commands so far. It is part of the replicated state, so a snapshot carries it
+/// too.
 package struct Forgetting: Equatable, Sendable {
     /// The log index of the last command; 0 if there was none.
     package var entry: UInt64
@@ -45,7 +46,7 @@ package struct Forgetting: Equatable, Sendable {
     package init(entry: UInt64 = 0, upTo: UInt64 = 0) {
         self.entry = entry
         self.upTo = upTo
-     }
+    }
 }
 
 /// A fingerprint of the state after one log entry. It links segments and base snapshots, and replay must reproduce it.
@@ -63,7 +64,8 @@ package struct StateMark: Equatable, Sendable {
     /// - Precondition: `state.hash` is exact (`StateMachine.isHashStale` is false).
     package init(_ state: StateMetadata) {
         let position = HistoryPosition(
-            index: state.applied.index.value, time: state.time, revision: state.revisions.current, keysIndex: state.keysIndex)
+            index: state.applied.index.value, time: state.time, revision: state.revisions.current,
+            keysIndex: state.keysIndex)
         self.init(position: position, term: state.applied.term, hash: state.hash)
     }
 

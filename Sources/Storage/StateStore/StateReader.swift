@@ -7,7 +7,8 @@ import SQLite
 import StorageFiles
 import V2Store
 
-/// Reads the committed contents of the state database. Confined to one thread. A server's reader never writes or checkpoints.
+/// Reads the committed contents of the state database. Confined to one thread. A server's reader never writes or
+/// checkpoints.
 package final class StateReader {
     package let connection: Connection
     private let selectNode: Statement
@@ -33,7 +34,8 @@ package final class StateReader {
         schema = try Migrator.version(of: connection)
         selectNode = try connection.prepare("SELECT \(nodeColumns) FROM nodes WHERE parent = ? AND name = ?")
         seekNode = try connection.prepare(
-            "SELECT (SELECT 1 FROM change_values WHERE \"index\" = value_index) FROM nodes WHERE parent = ? AND name = ?")
+            "SELECT (SELECT 1 FROM change_values WHERE \"index\" = value_index) FROM nodes WHERE parent = ? AND name = ?"
+        )
         selectPathsAfter = try connection.prepare(
             "SELECT parent, name FROM nodes WHERE (parent, name) > (?, ?) ORDER BY parent, name LIMIT ?")
         selectChildren = try connection.prepare("SELECT \(nodeColumns), name FROM nodes WHERE parent = ? ORDER BY name")
@@ -58,7 +60,8 @@ package final class StateReader {
     package convenience init(path: String, as profile: ConnectionProfile) throws(StorageError) {
         let connection = try Connection(path, as: profile)
         try Migrator.requireKnown(connection, Schema.state)
-        // The checksum has verified each page that a pool reads. Checking its cells too would add a seventh to the cost of a list.
+        // The checksum has verified each page that a pool reads. Checking its cells too would add a seventh to the cost
+        // of a list.
         if profile == .pooledReader, connection.hasPageChecksums {
             try connection.execute("PRAGMA cell_size_check=OFF")
         }
@@ -70,8 +73,8 @@ package final class StateReader {
     /// Call after the writer has committed: the next read would invalidate the cached pages anyway.
     package func releaseCacheMemory() { connection.releaseCacheMemory() }
 
-    /// Starts a read transaction. Until `endRead`, all reads see one snapshot and are cheaper, because the file is locked only
-    /// once.
+    /// Starts a read transaction. Until `endRead`, all reads see one snapshot and are cheaper, because the file is
+    /// locked only once.
     package func beginRead() throws(StorageError) {
         guard !isInTransaction else { return }
         try begin.run()
@@ -106,7 +109,8 @@ package final class StateReader {
         return try node(selectNode)
     }
 
-    /// Reads the page of a node and the first page of its value. Whole values, loaded by many threads, would take too much memory.
+    /// Reads the page of a node and the first page of its value. Whole values, loaded by many threads, would take too
+    /// much memory.
     func prefetchNode(at path: TreePath) throws(StorageError) {
         if try step(seekNode, to: path) { seekNode.reset() }
     }
@@ -151,7 +155,8 @@ package final class StateReader {
     }
 
     /// Visits the stored node and its descendants.
-    func visitSubtree(_ path: TreePath, _ body: (TreePath, TreeNode) throws(StorageError) -> Void) throws(StorageError) {
+    func visitSubtree(_ path: TreePath, _ body: (TreePath, TreeNode) throws(StorageError) -> Void) throws(StorageError)
+    {
         if let node = try node(at: path) { try body(path, node) }
         let rows = try connection.prepare(
             """
@@ -253,7 +258,9 @@ package final class StateReader {
     /// Like `state`, and returns the leases that the checksum covers.
     ///
     /// - Parameter known: Saves reading the leases. They are still compared with the checksum.
-    func stateAndLeases(_ known: StoredLeases? = nil) throws(StorageError) -> (state: StateMetadata, leases: StoredLeases) {
+    func stateAndLeases(_ known: StoredLeases? = nil) throws(StorageError) -> (
+        state: StateMetadata, leases: StoredLeases
+    ) {
         try withStateRow { (state, row) throws(StorageError) in
             let leases = if let known { known } else { try StoredLeases(connection) }
             if !row.isNull(6) { try requireChecksum(of: state, row, leases: leases) }
@@ -261,8 +268,8 @@ package final class StateReader {
         }
     }
 
-    /// Reads the `state` row of a running server's file, whose checksum was verified at start-up. Unlike `state`, this does not
-    /// read every lease.
+    /// Reads the `state` row of a running server's file, whose checksum was verified at start-up. Unlike `state`, this
+    /// does not read every lease.
     package func runningState() throws(StorageError) -> StateMetadata { try withStateRow { state, _ in state } }
 
     /// The granted seconds by lease ID.
@@ -272,7 +279,8 @@ package final class StateReader {
         return leases
     }
 
-    private func withStateRow<Value>(_ body: (StateMetadata, Statement) throws(StorageError) -> Value) throws(StorageError)
+    private func withStateRow<Value>(_ body: (StateMetadata, Statement) throws(StorageError) -> Value)
+        throws(StorageError)
         -> Value
     {
         let row = try connection.prepare(
@@ -283,10 +291,13 @@ package final class StateReader {
             FROM state, (\(StateReader.eventRangeSQL)) AS ends
             """)
         guard try row.step(), row.integer(0) >= 0, row.integer(1) >= 0,
-            row.integer(3) >= 0, let hash = StateHash(hex: row.text(4)), row.integer(12) >= 0, row.integer(12) <= row.integer(13),
-            row.integer(13) <= max(0, row.integer(9)), row.integer(16) <= row.integer(15), row.integer(15) <= row.integer(0)
+            row.integer(3) >= 0, let hash = StateHash(hex: row.text(4)), row.integer(12) >= 0,
+            row.integer(12) <= row.integer(13),
+            row.integer(13) <= max(0, row.integer(9)), row.integer(16) <= row.integer(15),
+            row.integer(15) <= row.integer(0)
         else {
-            throw .corrupted(file: connection.path, location: "table state", reason: "it is empty, or a value is out of range")
+            throw .corrupted(
+                file: connection.path, location: "table state", reason: "it is empty, or a value is out of range")
         }
         // Reset only at the end: the open statement keeps the following reads in the same snapshot.
         defer { row.reset() }
@@ -299,7 +310,8 @@ package final class StateReader {
         state.clockSteps = row.integer(17)
         state.forgetting = Forgetting(entry: UInt64(clamping: row.integer(15)), upTo: UInt64(clamping: row.integer(16)))
         guard let format = Schema.format(ofState: Int(row.integer(18))) else {
-            throw .rejected("\(connection.path) has the unknown schema number \(row.integer(18)); use the release that wrote it")
+            throw .rejected(
+                "\(connection.path) has the unknown schema number \(row.integer(18)); use the release that wrote it")
         }
         state.format = format
         return try body(state, row)
@@ -325,7 +337,8 @@ package final class StateReader {
 
     /// Ordered by id.
     package func members() throws(StorageError) -> [Member] {
-        let rows = try connection.prepare("SELECT id, name, peer_urls, client_urls, learner, removed, alarms FROM members")
+        let rows = try connection.prepare(
+            "SELECT id, name, peer_urls, client_urls, learner, removed, alarms FROM members")
         defer { rows.reset() }
         var members: [Member] = []
         while try rows.step() {
@@ -349,7 +362,9 @@ package final class StateReader {
     }
 
     /// The voters and learners at the applied position.
-    package func configuration() throws(StorageError) -> Configuration { MembershipRules.configuration(of: try members()) }
+    package func configuration() throws(StorageError) -> Configuration {
+        MembershipRules.configuration(of: try members())
+    }
 
     /// The first row of a query as integers; empty if there is no row.
     package func integers(_ sql: String, columns: Int32) throws(StorageError) -> [Int64] {
@@ -405,7 +420,8 @@ package final class StateReader {
 
     /// The count and the first and last index of the stored events.
     package func eventRange() throws(StorageError) -> (count: Int64, first: Int64, last: Int64) {
-        let row = try integers("SELECT count(*), ifnull(min(\"index\"), 0), ifnull(max(\"index\"), 0) FROM events", columns: 3)
+        let row = try integers(
+            "SELECT count(*), ifnull(min(\"index\"), 0), ifnull(max(\"index\"), 0) FROM events", columns: 3)
         return row.count == 3 ? (row[0], row[1], row[2]) : (0, 0, 0)
     }
 
@@ -470,7 +486,9 @@ extension StateReader {
                 let key = rows.bytes(0)
                 if rows.isNull(1) { throw ValueLog.missingValueError(connection.path) }
                 if keys.contains(key) {
-                    sizes.append(KeySize(key: key, valueBytes: Int(clamping: rows.integer(1)), isDirectory: rows.integer(2) != 0))
+                    sizes.append(
+                        KeySize(key: key, valueBytes: Int(clamping: rows.integer(1)), isDirectory: rows.integer(2) != 0)
+                    )
                 }
                 scanned = scanned + 1
                 keyBytes = keyBytes + key.count
@@ -492,7 +510,8 @@ extension StateReader {
         return rows
     }
 
-    /// Selects the nodes whose parent is the directory of `range.start`, and then the deeper ones, whose parents sort after it.
+    /// Selects the nodes whose parent is the directory of `range.start`, and then the deeper ones, whose parents sort
+    /// after it.
     ///
     /// - Parameter range: A single path, or all paths with a prefix.
     private func selectV2Sizes(_ range: KeyRange, after cursor: [UInt8]?) throws(StorageError) -> Statement {
@@ -512,7 +531,9 @@ extension StateReader {
         let last = cursor.map(split)
         let isInDirectory = last.map { $0.parent == first.parent } ?? true
         let names =
-            isSingle ? KeyRange(Array(first.name), .before(first.name + [0])) : KeySelection(.v2, prefix: Array(first.name)).range
+            isSingle
+            ? KeyRange(Array(first.name), .before(first.name + [0]))
+            : KeySelection(.v2, prefix: Array(first.name)).range
         let isPath = path.first == UInt8(ascii: "/")
         let rows = try connection.prepare(
             """

@@ -7,8 +7,8 @@ import V2Store
 
 /// The write side of the state database: one transaction per write buffer, and checkpoints.
 ///
-/// Confined to the thread that owns it. A commit needs no fsync, because the Raft log has all changes. Only a complete checkpoint
-/// makes the state durable, and the log may be compacted only up to that position.
+/// Confined to the thread that owns it. A commit needs no fsync, because the Raft log has all changes. Only a complete
+/// checkpoint makes the state durable, and the log may be compacted only up to that position.
 package final class StateWriter {
     package let connection: Connection
     private let frames: FrameCounter
@@ -109,7 +109,8 @@ package final class StateWriter {
                 """)
         delete = try connection.prepare("DELETE FROM nodes WHERE parent = ? AND name = ?")
         deleteSubtree = try connection.prepare("DELETE FROM nodes WHERE parent = ?1 OR (parent >= ?2 AND parent < ?3)")
-        insertEvent = try connection.prepare("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")
+        insertEvent = try connection.prepare(
+            "INSERT INTO events VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")
         trimEvents = try connection.prepare("DELETE FROM events WHERE \"index\" < ?")
         selectEventRange = try connection.prepare(StateReader.eventRangeSQL)
         saveState = try connection.prepare(
@@ -218,13 +219,14 @@ package final class StateWriter {
         }
     }
 
-    /// Deletes one batch of compacted MVCC rows in its own transaction. The total cost depends on the changes since the last
-    /// compaction, not on the number of keys.
+    /// Deletes one batch of compacted MVCC rows in its own transaction. The total cost depends on the changes since the
+    /// last compaction, not on the number of keys.
     ///
     /// - Parameters:
     ///   - revision: Caps the compaction revision, because a reader still needs the history from there on.
     ///   - maxChanges: The number of changes to scan, and of rows to delete.
-    ///   - shouldStop: Ends the step earlier. A change takes microseconds in the cache, and milliseconds on a cold disk.
+    ///   - shouldStop: Ends the step earlier. A change takes microseconds in the cache, and milliseconds on a cold
+    ///     disk.
     /// - Returns: False if nothing is left to do.
     package func compactStep(upTo revision: Int64 = .max, maxChanges: Int = 2000, shouldStop: () -> Bool = { false })
         throws(StorageError) -> Bool
@@ -270,8 +272,8 @@ package final class StateWriter {
             return false
         }
         Failpoint.hit("tree.checkpoint.begin")
-        // The server's own readers are brief, so wait for them, and the next commit restarts the WAL. A reader that also blocked
-        // the previous checkpoint is not one of them.
+        // The server's own readers are brief, so wait for them, and the next commit restarts the WAL. A reader that
+        // also blocked the previous checkpoint is not one of them.
         let first = try checkpoint(.passive)
         let isSameReader = !first.isComplete && first.copied == blockedAtFrame
         let result = isSameReader ? first : try checkpoint(.restart, timeoutMilliseconds: 50)
@@ -327,9 +329,11 @@ package final class StateWriter {
         try delete.run()
     }
 
-    /// Writes each path once, so that no lookup can miss a row that is bound but not yet inserted. For a node known to be new,
-    /// the lookup of the old value is skipped, and a plain insert suffices, which needs no statement journal.
-    private func putNodes(of buffer: WriteBuffer, isFirstTime: Bool, _ references: ValueLog.References) throws(StorageError) {
+    /// Writes each path once, so that no lookup can miss a row that is bound but not yet inserted. For a node known to
+    /// be new, the lookup of the old value is skipped, and a plain insert suffices, which needs no statement journal.
+    private func putNodes(of buffer: WriteBuffer, isFirstTime: Bool, _ references: ValueLog.References)
+        throws(StorageError)
+    {
         let changes = buffer.changes
         let newest = buffer.lastChanges.indexes
         func isNew(_ positions: LastChanges.Indexes) -> Bool { isFirstTime && changes[positions.first].isNew }
@@ -348,7 +352,9 @@ package final class StateWriter {
         precondition(insert.isDone && upsert.isDone, "state: all nodes must be written")
     }
 
-    private func put(_ node: TreeNode, at path: TreePath, isNew: Bool, _ references: ValueLog.References) throws(StorageError) {
+    private func put(_ node: TreeNode, at path: TreePath, isNew: Bool, _ references: ValueLog.References)
+        throws(StorageError)
+    {
         guard let slash = path.bytes.lastIndex(of: UInt8(ascii: "/")) else { return }
         let parent = path.bytes[..<slash]
         let name = path.bytes[(slash + 1)...]
@@ -416,7 +422,8 @@ package final class StateWriter {
         try saveState.bind(6, text: state.clusterVersion)
         try saveState.bind(7, Int64(maxV2Events))
         let events =
-            try selectEventRange.step() ? (first: selectEventRange.integer(0), last: selectEventRange.integer(1)) : (0, 0)
+            try selectEventRange.step()
+            ? (first: selectEventRange.integer(0), last: selectEventRange.integer(1)) : (0, 0)
         selectEventRange.reset()
         try saveState.bind(8, Int64(checksum.value(state, events: events, leases: leases)))
         try saveState.bind(9, state.revisions.current)
@@ -469,7 +476,8 @@ extension StateWriter {
     /// Sizes the page cache for transactions that dirty pages of this size.
     package func sizeCache(forDirtyBytes bytes: Int, hasLargeDeletion: Bool = false) throws(StorageError) {
         let pragma =
-            hasLargeDeletion ? ConnectionProfile.streamingCachePragma : ConnectionProfile.stateCachePragma(dirtyBytes: bytes)
+            hasLargeDeletion
+            ? ConnectionProfile.streamingCachePragma : ConnectionProfile.stateCachePragma(dirtyBytes: bytes)
         try connection.execute(pragma)
     }
 
@@ -481,7 +489,8 @@ extension StateWriter {
     }
 }
 
-/// Decides at start-up whether the state database and its WAL belong together, and verifies the whole file if that is in doubt.
+/// Decides at start-up whether the state database and its WAL belong together, and verifies the whole file if that is
+/// in doubt.
 extension StateWriter {
     /// The reason why a start has to read the whole file.
     package enum Doubt: Sendable {
@@ -493,33 +502,39 @@ extension StateWriter {
 
     /// Nil if the file is consistent with its WAL. The cost depends only on the size of the WAL.
     ///
-    /// - Parameter probe: Receives a connection, which has built the WAL index. While it is open, the next one reuses that.
+    /// - Parameter probe: Receives a connection, which has built the WAL index. While it is open, the next one reuses
+    ///   that.
     private static func findDoubt(about path: String, wal: WALFile.Verdict, probe: inout Connection?) -> Doubt? {
         let marker = CheckpointMarker(of: path)
         let hasWAL = (FileOperations.size(path + "-wal") ?? 0) > 0
         guard hasWAL || marker.exists else { return nil }
         let end = WALFile.committedEnd(path + "-wal", wal)
-        // Run before opening any connection: closing a descriptor releases all of the process's POSIX locks on that file,
-        // including SQLite's.
-        let seemsCopied = hasWAL && !wal.hasOnlyCommits && !marker.hasPosition && WALFile.hasCheckpointedDroppedFrames(path)
+        // Run before opening any connection: closing a descriptor releases all of the process's POSIX locks on that
+        // file, including SQLite's.
+        let seemsCopied =
+            hasWAL && !wal.hasOnlyCommits && !marker.hasPosition && WALFile.hasCheckpointedDroppedFrames(path)
         probe = try? Connection(path, as: .reader)
         // If the file is unreadable, opening it for writing reports that.
         guard let probe else { return wal.isCorrupted ? .unrecordedCheckpoint : nil }
         switch marker.inspect(probe, wal: end) {
         case .mayBeMixed: return .lostCheckpointedFrames
         case .consistent:
-            // No power loss corrupts a header. Another program's checkpoint, which the marker does not record, shows in the file.
-            return wal.isCorrupted && end == nil || hasWAL && isAheadOfItsWAL(probe) == true ? .lostCheckpointedFrames : nil
+            // No power loss corrupts a header. Another program's checkpoint, which the marker does not record, shows in
+            // the file.
+            return wal.isCorrupted && end == nil || hasWAL && isAheadOfItsWAL(probe) == true
+                ? .lostCheckpointedFrames : nil
         case .unknown:
-            return wal.isCorrupted || seemsCopied || hasWAL && isAheadOfItsWAL(probe) != false ? .unrecordedCheckpoint : nil
+            return wal.isCorrupted || seemsCopied || hasWAL && isAheadOfItsWAL(probe) != false
+                ? .unrecordedCheckpoint : nil
         }
     }
 
-    /// Whether the database file contains a later state than its WAL now shows; nil if it is unreadable without its WAL.
+    /// Whether the database file contains a later state than its WAL now shows; nil if it is unreadable without its
+    /// WAL.
     ///
-    /// A WAL is synced before a checkpoint and unchanged afterwards, so a power loss cannot cause this. A bit flip in its last
-    /// transaction can, because it looks like a torn write. SQLite drops that transaction, and then mixes older pages from the
-    /// WAL with newer ones from the file.
+    /// A WAL is synced before a checkpoint and unchanged afterwards, so a power loss cannot cause this. A bit flip in
+    /// its last transaction can, because it looks like a torn write. SQLite drops that transaction, and then mixes
+    /// older pages from the WAL with newer ones from the file.
     private static func isAheadOfItsWAL(_ connection: Connection) -> Bool? {
         func applied(_ connection: Connection) -> Int64? { try? connection.integer("SELECT applied_index FROM state") }
         guard let withWAL = applied(connection) else { return false }
@@ -539,7 +554,8 @@ extension StateWriter {
         let state: StateMetadata
         let leftovers = Leftovers()
         do { state = try StateCheck.run(StateReader(connection), tolerating: leftovers).state } catch {
-            guard case .corrupted(_, let location, let reason) = error, !reason.hasSuffix(StorageError.corruptionRemedy) else {
+            guard case .corrupted(_, let location, let reason) = error, !reason.hasSuffix(StorageError.corruptionRemedy)
+            else {
                 throw error
             }
             throw .corrupted(file: path, location: location, reason: "\(reason); \(StorageError.corruptionRemedy)")
@@ -556,8 +572,8 @@ extension StateWriter {
 extension StateWriter {
     /// Seals a new, restored or received file, so that other programs can read and checkpoint it but not write to it.
     ///
-    /// The WAL is emptied first, because its pages have no checksums. If a reader or a full disk prevents that, the file stays
-    /// usable as it is, and the next truncation of the WAL seals it.
+    /// The WAL is emptied first, because its pages have no checksums. If a reader or a full disk prevents that, the
+    /// file stays usable as it is, and the next truncation of the WAL seals it.
     private static func seal(_ connection: Connection) throws(StorageError) {
         guard connection.needsSeal, FileOperations.hasSpaceToCheckpoint(at: connection.path) else { return }
         do throws(StorageError) {
@@ -570,18 +586,20 @@ extension StateWriter {
 
 /// Returns unused space to the file system in small steps.
 ///
-/// Freed pages go to the freelist and are reused. With `auto_vacuum=INCREMENTAL`, a step moves pages from the end of the file
-/// into free slots, and a checkpoint then truncates the file (sqlite.org/pragma.html#pragma_incremental_vacuum).
+/// Freed pages go to the freelist and are reused. With `auto_vacuum=INCREMENTAL`, a step moves pages from the end of
+/// the file into free slots, and a checkpoint then truncates the file
+/// (sqlite.org/pragma.html#pragma_incremental_vacuum).
 ///
-/// For each page, SQLite searches the freelist from its start, so emptying a freelist takes time quadratic in its length: 0.5 ms a
-/// page were measured at 1 GiB. The freelist is therefore kept short (`maxSpareBytes`, `isCompactionAheadOfVacuum`).
+/// For each page, SQLite searches the freelist from its start, so emptying a freelist takes time quadratic in its
+/// length: 0.5 ms a page were measured at 1 GiB. The freelist is therefore kept short (`maxSpareBytes`,
+/// `isCompactionAheadOfVacuum`).
 extension StateWriter {
     /// Under load, free pages are kept for reuse until they exceed both half of the file and this size.
     private static let spareBytesUnderLoad = 16 << 20
     /// When idle, the larger of a sixteenth of the file and this size may stay free.
     private static var spareBytesWhenIdle: Int { FileSystem.simulated == nil ? 1 << 20 : 8 * 4096 }
-    /// A step must be short. On a full disk it must also fit in the existing WAL file, together with the pages that refer to the
-    /// moved ones.
+    /// A step must be short. On a full disk it must also fit in the existing WAL file, together with the pages that
+    /// refer to the moved ones.
     private var stepPages: Int { min(256, budget.walBytes / 4096 / 8) }
 
     /// The free space that stays in the file.
@@ -589,8 +607,9 @@ extension StateWriter {
         min(maxSpareBytes, isIdle ? max(bytes / 16, Self.spareBytesWhenIdle) : max(bytes / 2, Self.spareBytesUnderLoad))
     }
 
-    /// Whether a compaction should wait for vacuum steps, or for writes, to take pages off the freelist. The file does not grow
-    /// meanwhile. Waiting gains nothing if the list is far too long already, as a large v2 deletion may have left it.
+    /// Whether a compaction should wait for vacuum steps, or for writes, to take pages off the freelist. The file does
+    /// not grow meanwhile. Waiting gains nothing if the list is far too long already, as a large v2 deletion may have
+    /// left it.
     package func isCompactionAheadOfVacuum() throws(StorageError) -> Bool {
         (1...maxSpareBytes).contains(try connection.freePageCount() * 4096 - maxSpareBytes)
     }
@@ -674,7 +693,9 @@ extension StateWriter {
     /// A checkpoint that cannot fit would only use up the remaining space.
     func checkpointIfItFits(truncates: Bool) throws(StorageError) -> Bool {
         if let free = FileOperations.freeBytes(connection.path), try free < checkpointGrowthBytes() { return false }
-        do { return try truncates ? truncateWAL() : checkpointIfDue(force: true) } catch .diskFull { return false } catch {
+        do { return try truncates ? truncateWAL() : checkpointIfDue(force: true) } catch .diskFull {
+            return false
+        } catch {
             throw error
         }
     }

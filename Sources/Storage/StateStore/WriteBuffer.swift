@@ -46,15 +46,17 @@ package struct WriteBuffer: Sendable {
     private var eventBytes = 0
     /// The expirations set in this buffer; some may have been changed or removed since.
     package private(set) var expiring: [(path: TreePath, expiration: Int64)] = []
-    /// The cleared subtrees whose stored nodes were not visited. `state.hash` still includes those nodes, and the writer
-    /// subtracts them when it deletes the rows.
+    /// The cleared subtrees whose stored nodes were not visited. `state.hash` still includes those nodes, and the
+    /// writer subtracts them when it deletes the rows.
     package private(set) var deferredRemovals: [DeferredRemoval] = []
     /// All subtrees removed by this buffer, in order, except those below an earlier one.
     private var removed: [TreePath] = []
-    /// The cache generation that was evicted when this buffer was frozen. It is carried along to be freed off the apply thread.
+    /// The cache generation that was evicted when this buffer was frozen. It is carried along to be freed off the apply
+    /// thread.
     var retiredCache: NodeCache = [:]
 
-    /// The changed children by parent, for the first `indexed` changes. Built lazily, because listings are rarer than changes.
+    /// The changed children by parent, for the first `indexed` changes. Built lazily, because listings are rarer than
+    /// changes.
     private var touched: [TreePath: [TreePath]] = [:]
     private var indexed = 0
 
@@ -74,7 +76,9 @@ package struct WriteBuffer: Sendable {
 
     package init() {}
 
-    package var isEmpty: Bool { changes.isEmpty && cleared.isEmpty && events.isEmpty && members == nil && access == nil }
+    package var isEmpty: Bool {
+        changes.isEmpty && cleared.isEmpty && events.isEmpty && members == nil && access == nil
+    }
     /// The number of node changes. The stored events are no more numerous, so they are not counted.
     package var count: Int { changes.count + cleared.count }
 
@@ -141,7 +145,8 @@ package struct WriteBuffer: Sendable {
 
 /// Holds a frozen write buffer back until the local log has all its entries durably.
 ///
-/// The state database, the history and every copy are made from flushed buffers, so none of them can get ahead of the log.
+/// The state database, the history and every copy are made from flushed buffers, so none of them can get ahead of the
+/// log.
 package struct FlushGate: Sendable {
     private var limit: Index = 0
     private var held: WriteBuffer?

@@ -21,12 +21,12 @@ package final class CancellationToken: Sendable {
         cancelled.call(())
     }
 
-    /// Sets the closure that wakes a blocked worker; `cancel` calls it. The worker must check `isCancelled` afterwards, because
-    /// the token may already be cancelled.
+    /// Sets the closure that wakes a blocked worker; `cancel` calls it. The worker must check `isCancelled` afterwards,
+    /// because the token may already be cancelled.
     package func onCancel(_ wake: @escaping @Sendable () -> Void) { cancelled.set { _ in wake() } }
 
-    /// Throttles the operation. The worker calls `pause` several times per millisecond, while it holds no lock. Nil ends the
-    /// throttling.
+    /// Throttles the operation. The worker calls `pause` several times per millisecond, while it holds no lock. Nil
+    /// ends the throttling.
     package func throttle(by pause: (@Sendable () -> Void)?) { self.pause.set { _ in pause?() } }
 
     /// Calls the pause closure, then checks for cancellation. The caller must hold no lock.

@@ -3,8 +3,8 @@ import Synchronization
 
 /// A named point at which a test can kill the process, as `kill -9` would (unoptimized builds only).
 ///
-/// `ETCLITE_FAILPOINT=log.append.before-commit:3` kills at the third hit. With `:3000ms`, every hit sleeps that long, to simulate
-/// long work. The thread does not count as hanging meanwhile.
+/// `ETCLITE_FAILPOINT=log.append.before-commit:3` kills at the third hit. With `:3000ms`, every hit sleeps that long,
+/// to simulate long work. The thread does not count as hanging meanwhile.
 package enum Failpoint {
     @inline(__always)
     package static func hit(_ name: StaticString) {
@@ -34,7 +34,9 @@ package enum Failpoint {
             private let sleepMilliseconds: UInt32?
 
             init?() {
-                guard let text = getenv("ETCLITE_FAILPOINT").map({ String(cString: $0) }), !text.isEmpty else { return nil }
+                guard let text = getenv("ETCLITE_FAILPOINT").map({ String(cString: $0) }), !text.isEmpty else {
+                    return nil
+                }
                 let parts = text.split(separator: ":", maxSplits: 1)
                 name = String(parts[0])
                 sleepMilliseconds = parts.count > 1 && parts[1].hasSuffix("ms") ? UInt32(parts[1].dropLast(2)) : nil

@@ -2,8 +2,8 @@ import Synchronization
 
 /// A closure that one thread sets and another calls.
 ///
-/// The closure is wrapped in a struct. With a `Mutex` of the bare closure, Swift 6.2 adds two thunks at each access, until a call
-/// overflows the stack.
+/// The closure is wrapped in a struct. With a `Mutex` of the bare closure, Swift 6.2 adds two thunks at each access,
+/// until a call overflows the stack.
 package final class Hook<Argument>: Sendable {
     private struct Box {
         var body: (@Sendable (Argument) -> Void)?

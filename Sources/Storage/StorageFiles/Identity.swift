@@ -14,8 +14,8 @@ package struct Identity: Equatable, Sendable {
         self.origin = origin
     }
 
-    /// Stored with the row, because neither the entry chain nor a page checksum covers it, and a flipped bit would change the
-    /// member's identity.
+    /// Stored with the row, because neither the entry chain nor a page checksum covers it, and a flipped bit would
+    /// change the member's identity.
     package var checksum: UInt32 {
         var checksum = CRC32C()
         for text in [member.description, cluster.description, origin] { checksum.update(Array(text.utf8) + [0]) }

@@ -2,8 +2,8 @@ import Codec
 import Members
 import Raft
 
-/// Tells apart histories that share a cluster ID: a cluster that was created or restored twice with the same flags, or continued
-/// with `--force-new-cluster`. Every member derives the same number from the log.
+/// Tells apart histories that share a cluster ID: a cluster that was created or restored twice with the same flags, or
+/// continued with `--force-new-cluster`. Every member derives the same number from the log.
 package struct Timeline: Hashable, Sendable, CustomStringConvertible {
     package let cluster: ClusterID
     package let number: UInt32
@@ -14,12 +14,13 @@ package struct Timeline: Hashable, Sendable, CustomStringConvertible {
     package init(cluster: ClusterID, number: UInt32) {
         self.cluster = cluster
         self.number = number
-     }
+    }
 
     /// Parses `description`.
     package init?(_ text: String) {
         let parts = text.split(separator: "-", omittingEmptySubsequences: false)
-        guard parts.count == 2, let cluster = ClusterID(hex: String(parts[0])), let number = UInt32(parts[1], radix: 16) else {
+        guard parts.count == 2, let cluster = ClusterID(hex: String(parts[0])), let number = UInt32(parts[1], radix: 16)
+        else {
             return nil
         }
         self.init(cluster: cluster, number: number)

@@ -2,8 +2,8 @@ import ReplicaCore
 import StorageFiles
 import Synchronization
 
-/// Reports the processes that keep one database file from being checkpointed or written. It takes no action against them: a WAL
-/// that a reader pins grows until the reader ends or the disk is full.
+/// Reports the processes that keep one database file from being checkpointed or written. It takes no action against
+/// them: a WAL that a reader pins grows until the reader ends or the disk is full.
 package final class LongReaderGuard: Sendable {
     private let file: String
     private let pinned = Atomic<Int>(0)
@@ -21,7 +21,9 @@ package final class LongReaderGuard: Sendable {
     func update(pinnedBytes bytes: Int, budget: SpaceBudget, host: any WorkerHost) {
         pinned.store(bytes, ordering: .relaxed)
         if bytes == 0 { return warnedAt.store(0, ordering: .relaxed) }
-        guard bytes >= max(min(Self.warningBytes, 8 * budget.walBytes), 2 * warnedAt.load(ordering: .relaxed)) else { return }
+        guard bytes >= max(min(Self.warningBytes, 8 * budget.walBytes), 2 * warnedAt.load(ordering: .relaxed)) else {
+            return
+        }
         warnedAt.store(bytes, ordering: .relaxed)
         // The system's list of locks may be long, so another thread reads it.
         host.logEventInBackground { [file] in

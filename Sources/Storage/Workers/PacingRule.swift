@@ -2,8 +2,8 @@ import Codec
 
 /// Decides when the next slice of background writing may follow.
 ///
-/// As in TCP's congestion control, a slow commit of the log halves the rate of slices, and each slice raises it a little. See
-/// docs/architecture/storage.md.
+/// As in TCP's congestion control, a slow commit of the log halves the rate of slices, and each slice raises it a
+/// little. See docs/architecture/storage.md.
 package struct PacingRule: Sendable {
     /// The upper bound guarantees progress, whatever else slows the commits.
     static let intervals: ClosedRange<Int64> = 1_000_000...40_000_000
@@ -18,7 +18,9 @@ package struct PacingRule: Sendable {
     package init() {}
 
     package mutating func recordCommit(from start: MonotonicTime, to end: MonotonicTime) {
-        if end - start > 4 * usualCommit + Self.intervals.lowerBound { interval = min(2 * interval, Self.intervals.upperBound) }
+        if end - start > 4 * usualCommit + Self.intervals.lowerBound {
+            interval = min(2 * interval, Self.intervals.upperBound)
+        }
         usualCommit += (end - start > usualCommit ? 1 : -1) * max(usualCommit / 64, 1)
         idleAt = end + Self.idleNanoseconds
     }

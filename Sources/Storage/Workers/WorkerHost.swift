@@ -9,8 +9,8 @@ import V2Store
 
 /// The threads, clocks and queues of the three workers, which the server and the simulator each supply.
 ///
-/// A worker never sleeps. Its host calls `step` with all items that have arrived, and learns when the next call is due. All methods
-/// are callable from any thread.
+/// A worker never sleeps. Its host calls `step` with all items that have arrived, and learns when the next call is due.
+/// All methods are callable from any thread.
 package protocol WorkerHost: AnyObject {
     /// Nanoseconds, from an arbitrary origin and since 1970 UTC.
     var monotonic: MonotonicTime { get }

@@ -4,8 +4,8 @@ import Glibc
 package enum InvokedProgram: Sendable {
     case server, client, recoveryTool, etcdutl
 
-    /// Decides by the name in `firstArgument` and the names of the symbolic links that it leads to. A user's own link to
-    /// `etclitectl` therefore starts the client, although it ends at `etclite`. Any other name starts the server.
+    /// Decides by the name in `firstArgument` and the names of the symbolic links that it leads to. A user's own link
+    /// to `etclitectl` therefore starts the client, although it ends at `etclite`. Any other name starts the server.
     ///
     /// - Parameter searchPath: The value of `PATH`.
     package init(firstArgument: String, searchPath: String) {
@@ -17,7 +17,8 @@ package enum InvokedProgram: Sendable {
             guard let target = linkTarget(path) else { break }
             path = target.hasPrefix("/") ? target : String(path.dropLast(fileName(path).count)) + target
         }
-        self = paths.compactMap { path in Self.names.first { fileName(path).hasPrefix($0.key) } }.first?.value ?? .server
+        self =
+            paths.compactMap { path in Self.names.first { fileName(path).hasPrefix($0.key) } }.first?.value ?? .server
     }
 
     /// A suffix is allowed, as in `etcdctl-3.5`.
@@ -26,7 +27,9 @@ package enum InvokedProgram: Sendable {
     ]
 }
 
-private func fileName(_ path: String) -> Substring { path.split(separator: "/", omittingEmptySubsequences: false).last ?? "" }
+private func fileName(_ path: String) -> Substring {
+    path.split(separator: "/", omittingEmptySubsequences: false).last ?? ""
+}
 
 /// The file that a shell runs for `command`.
 private func locate(_ command: String, in searchPath: String) -> String {

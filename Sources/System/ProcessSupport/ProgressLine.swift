@@ -16,7 +16,8 @@ struct ProgressLine {
 
     /// Returns the text to write. It is empty if there was other output since the last tick.
     ///
-    /// - Parameter columns: The width of the terminal, where one line is rewritten. With nil, each tick has its own line.
+    /// - Parameter columns: The width of the terminal, where one line is rewritten. With nil, each tick has its own
+    ///   line.
     mutating func tick(seconds: Int64, columns: Int?) -> String {
         defer { hasRecentOutput = false }
         guard !hasRecentOutput, !isLineOpen else { return "" }

@@ -3,8 +3,8 @@ import Synchronization
 
 /// Shows the progress of this process's command on standard error, after each second without other output.
 ///
-/// A thread of its own does the printing, because a single call into SQLite, such as a copy or an integrity check, can take
-/// minutes. So a command that reports nothing still shows that it is running.
+/// A thread of its own does the printing, because a single call into SQLite, such as a copy or an integrity check, can
+/// take minutes. So a command that reports nothing still shows that it is running.
 package enum ProgressPrinter {
     /// Nil unless progress is shown. The lock also keeps it away from other output.
     private static let line = Mutex<ProgressLine?>(nil)
@@ -38,10 +38,12 @@ package enum ProgressPrinter {
         }
     }
 
-    /// Like `Descriptor.write`, but removes the progress first. All text for the standard streams must pass through here.
+    /// Like `Descriptor.write`, but removes the progress first. All text for the standard streams must pass through
+    /// here.
     package static func write(_ bytes: [UInt8], to descriptor: Int32) -> Int32 {
         let code = line.withLock { line -> Int32? in
-            // Output to a file is not in the way. A pipe may lead to the terminal, or to a pager that has the whole screen.
+            // Output to a file is not in the way. A pipe may lead to the terminal, or to a pager that has the whole
+            // screen.
             guard line != nil, !bytes.isEmpty, lseek(descriptor, 0, SEEK_CUR) < 0 else { return nil }
             show(line?.erase())
             line?.noteOutput(endsLine: bytes.last == UInt8(ascii: "\n"))
@@ -57,7 +59,9 @@ package enum ProgressPrinter {
         let start = ContinuousClock.now
         while true {
             sleep(1)
-            line.withLock { show($0?.tick(seconds: (ContinuousClock.now - start).components.seconds, columns: columns)) }
+            line.withLock {
+                show($0?.tick(seconds: (ContinuousClock.now - start).components.seconds, columns: columns))
+            }
         }
     }
 

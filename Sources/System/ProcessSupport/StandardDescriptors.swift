@@ -2,8 +2,8 @@ import Glibc
 
 /// Standard input, output and error.
 package enum StandardDescriptors {
-    /// Opens `/dev/null` on any of them that the parent process closed. Call before opening anything else: a data file that got
-    /// one of these numbers would have error messages written into it.
+    /// Opens `/dev/null` on any of them that the parent process closed. Call before opening anything else: a data file
+    /// that got one of these numbers would have error messages written into it.
     package static func open() {
         for descriptor in [STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO] where fcntl(descriptor, F_GETFD) < 0 {
             // `open` returns the lowest free number, which is this one.

@@ -66,7 +66,9 @@ package final class SafetyChecks {
         check { () throws(Violation) in try logs.wrote(entry, after: previous, by: member) }
     }
 
-    package func committed(_ position: LogPosition, seenIn term: Term) { completeness.committed(position, seenIn: term) }
+    package func committed(_ position: LogPosition, seenIn term: Term) {
+        completeness.committed(position, seenIn: term)
+    }
 
     package func applied(_ entry: LogEntry, hash: StateHash, by member: MemberID) {
         check { () throws(Violation) in
@@ -89,7 +91,8 @@ package final class SafetyChecks {
     ) {
         check { () throws(Violation) in
             try revisions.checkWatchEvents(
-                events, from: first, next: next, in: range, withPrevious: withPrevious, compacted: compacted, by: member)
+                events, from: first, next: next, in: range, withPrevious: withPrevious, compacted: compacted, by: member
+            )
         }
         addToDigest(10, member.value, UInt64(bitPattern: next), UInt64(events.count))
     }

@@ -1,7 +1,8 @@
 import CSimulatedDisk
 import StorageFiles
 
-/// The disks of all simulated hosts, for the thread that created this object. `simulated_disk.h` describes the failure model.
+/// The disks of all simulated hosts, for the thread that created this object. `simulated_disk.h` describes the failure
+/// model.
 package final class SimulatedDisk {
     private let disk: OpaquePointer
 
@@ -31,7 +32,9 @@ package final class SimulatedDisk {
     }
 
     package func kill(_ volume: String) { etclite_disk_kill(volume) }
-    package func crash(_ volume: String, seed: UInt64, keep: Keep = .any) { etclite_disk_crash(volume, seed, keep.rawValue) }
+    package func crash(_ volume: String, seed: UInt64, keep: Keep = .any) {
+        etclite_disk_crash(volume, seed, keep.rawValue)
+    }
 
     /// Schedules a crash during the `count`-th write, sync or truncation from now; 0 cancels it.
     package func crash(_ volume: String, afterCalls count: UInt64, seed: UInt64, keep: Keep = .any) {

@@ -65,7 +65,8 @@ package struct SimulatedNetwork: Sendable {
     }
 
     /// Returns the time until the link has transmitted the message, or nil if too much is already queued.
-    private mutating func transmissionDelay(_ from: MemberID, _ to: MemberID, _ bytes: UInt64, _ now: UInt64) -> UInt64? {
+    private mutating func transmissionDelay(_ from: MemberID, _ to: MemberID, _ bytes: UInt64, _ now: UInt64) -> UInt64?
+    {
         guard !isCalm, let rate = settings.bytesPerSecond else { return 0 }
         let link = Link(from: from, to: to)
         let start = max(now, busyUntil[link] ?? 0)
@@ -98,7 +99,8 @@ package struct SimulatedNetwork: Sendable {
     package mutating func makeRing(_ members: [MemberID]) {
         let count = members.count
         for first in 0..<count {
-            for second in 0..<count where first != second && (first + 1) % count != second && (second + 1) % count != first {
+            for second in 0..<count
+            where first != second && (first + 1) % count != second && (second + 1) % count != first {
                 block(from: members[first], to: members[second])
             }
         }

@@ -24,7 +24,9 @@ package struct SimulatedTime<Event> {
     package var isEmpty: Bool { heap.isEmpty }
     package var nextTime: UInt64? { heap.first?.time }
 
-    package mutating func schedule(after microseconds: UInt64, _ event: Event) { schedule(at: now + microseconds, event) }
+    package mutating func schedule(after microseconds: UInt64, _ event: Event) {
+        schedule(at: now + microseconds, event)
+    }
 
     package mutating func schedule(at time: UInt64, _ event: Event) {
         lastNumber += 1

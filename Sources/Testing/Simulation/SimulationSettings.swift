@@ -1,19 +1,20 @@
 import HistoryStore
 import Raft
 
-/// The parameters of a run: sizes, speeds and enabled faults. They are drawn once from the seed, so that each seed explores a
-/// different corner (swarm testing).
+/// The parameters of a run: sizes, speeds and enabled faults. They are drawn once from the seed, so that each seed
+/// explores a different corner (swarm testing).
 package struct SimulationSettings: Sendable {
     package var members = 3
     package var core = CoreSettings()
     /// In microseconds, like all durations here unless stated otherwise.
     package var networkDelay: ClosedRange<UInt64> = 100...2_000
-    /// Whether messages between two members arrive in order, as on one connection. Stragglers and duplicates are exempt.
+    /// Whether messages between two members arrive in order, as on one connection. Stragglers and duplicates are
+    /// exempt.
     package var keepsOrder = true
     package var lossPercent = 0.0
     package var duplicationPercent = 0.0
-    /// The bandwidth of a link for entries and forwarded proposals, which queue; short messages overtake them. Nil means
-    /// unlimited.
+    /// The bandwidth of a link for entries and forwarded proposals, which queue; short messages overtake them. Nil
+    /// means unlimited.
     package var bytesPerSecond: UInt64?
     /// The share of messages that are delayed much longer than the others.
     package var stragglerPercent = 0.0
@@ -49,12 +50,14 @@ package struct SimulationSettings: Sendable {
     package var divergingHost: Int?
     /// Never drawn from the seed.
     package var plantedBug: PlantedBug?
-    /// The length of quiet periods, which have no faults and few requests; nil disables them. `busy` is the time between them.
+    /// The length of quiet periods, which have no faults and few requests; nil disables them. `busy` is the time
+    /// between them.
     package var quiet: ClosedRange<UInt64>?
     package var busy: ClosedRange<UInt64> = 30_000_000...240_000_000
     package var safetyPhase: UInt64 = 300_000_000
     package var livenessPhase: UInt64 = 120_000_000
-    /// The faults that are injected one by one after the cluster has recovered, and stay until all operations have completed.
+    /// The faults that are injected one by one after the cluster has recovered, and stay until all operations have
+    /// completed.
     package var lastingFaults: [LastingFault] = []
 
     package init() {}
@@ -66,8 +69,8 @@ package struct SimulationSettings: Sendable {
         safetyPhase = 3_600_000_000
     }
 
-    /// Whether a healthy majority must make progress. That cannot be guaranteed if messages and disks are slower than the
-    /// election timeout, or if members can disrupt each other.
+    /// Whether a healthy majority must make progress. That cannot be guaranteed if messages and disks are slower than
+    /// the election timeout, or if members can disrupt each other.
     var guaranteesProgress: Bool {
         core.preVote && core.checkQuorum && lossPercent <= 1 && stragglerPercent == 0
             && 2 * networkDelay.upperBound + 2 * fsync.upperBound <= core.electionMilliseconds * 1000
@@ -78,7 +81,8 @@ package struct SimulationSettings: Sendable {
         func milliseconds(_ range: ClosedRange<UInt64>) -> String {
             "\(Double(range.lowerBound) / 1000)-\(Double(range.upperBound) / 1000) ms"
         }
-        return "\(members) members, heartbeat \(core.heartbeatMilliseconds) ms, election \(core.electionMilliseconds) ms, "
+        return
+            "\(members) members, heartbeat \(core.heartbeatMilliseconds) ms, election \(core.electionMilliseconds) ms, "
             + "\(core.preVote ? "" : "no pre-vote, ")\(core.checkQuorum ? "" : "no check-quorum, ")fsync \(milliseconds(fsync)), "
             + "network \(milliseconds(networkDelay)), \(bytesPerSecond.map { "\($0 / 1_000_000) MB/s, " } ?? "")lost \(lossPercent) %, duplicated \(duplicationPercent) %, late \(stragglerPercent) %"
     }
@@ -87,7 +91,8 @@ package struct SimulationSettings: Sendable {
         members = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7])
         let heartbeat = random.pick([20, 50, 100, 100, 100])
         core = CoreSettings(
-            heartbeatMilliseconds: UInt64(heartbeat), electionMilliseconds: UInt64(heartbeat * random.pick([5, 10, 10])),
+            heartbeatMilliseconds: UInt64(heartbeat),
+            electionMilliseconds: UInt64(heartbeat * random.pick([5, 10, 10])),
             maxEntriesPerMessage: random.pick([1, 3, 16, 512]), maxInflightEntries: random.pick([512, 600, 8192]),
             preVote: !random.happens(10), checkQuorum: !random.happens(10))
         networkDelay = random.pick([50...200, 100...2_000, 100...2_000, 1_000...20_000, 100...200_000])
@@ -106,12 +111,15 @@ package struct SimulationSettings: Sendable {
         maxValueBytes = random.pick([16, 64, 64, 3_000])
         entriesBetweenCompactions = random.pick([5, 30, 200, 10_000])
         entriesKept = random.pick([0, 1, 10, 100])
-        faultPause = random.pick([50_000...2_000_000, 500_000...10_000_000, 500_000...20_000_000, 5_000_000...60_000_000])
+        faultPause = random.pick([
+            50_000...2_000_000, 500_000...10_000_000, 500_000...20_000_000, 5_000_000...60_000_000,
+        ])
         logFrames = random.pick([80, 80, 128, 128, 256, 256, 512, 2048])
         faults = FaultKind.allCases.filter { _ in random.happens(50) }
         // A fast client would otherwise produce more history than the checkers can order in reasonable time.
         safetyPhase =
-            thinkTime.upperBound <= 20_000 ? 30_000_000 : thinkTime.upperBound <= 1_000_000 ? 300_000_000 : 1_200_000_000
+            thinkTime.upperBound <= 20_000
+            ? 30_000_000 : thinkTime.upperBound <= 1_000_000 ? 300_000_000 : 1_200_000_000
         if thinkTime.upperBound > 20_000, heartbeat == 100, members <= 5, random.happens(25) {
             quiet = 600_000_000...3_600_000_000
             safetyPhase = 7_200_000_000
@@ -132,7 +140,8 @@ package struct SimulationSettings: Sendable {
         // A quarter of the runs, because recording makes a run slower.
         if random.happens(25), bytesPerSecond == nil {
             enableHistory(
-                retention: safetyPhase / 8 * random.pick([0, 1, 100]), archiveInterval: safetyPhase / random.pick([10, 30]),
+                retention: safetyPhase / 8 * random.pick([0, 1, 100]),
+                archiveInterval: safetyPhase / random.pick([10, 30]),
                 maxBytes: random.pick([nil, nil, 300_000, 2_000_000]))
             let archiveRetention = Int64(safetyPhase / 8 * random.pick([0, 1, 1, 2])) * 1000
             history?.archiveRetention = archiveRetention

@@ -27,14 +27,16 @@ struct Workload {
 
     var clients: [Client]
     private(set) var histories: [String: [(operation: KeyOperation, request: UInt64)]] = [:]
-    /// The time at which each write was first applied on any member, and its outcome. It took effect no later than that.
+    /// The time at which each write was first applied on any member, and its outcome. It took effect no later than
+    /// that.
     private var effects: [UInt64: (time: UInt64, outcome: KeyOperation.Outcome)] = [:]
     private(set) var lastOperation = 0
     private(set) var lastValue = 0
     private(set) var succeeded = 0
     private(set) var unknown = 0
     private let settings: SimulationSettings
-    /// A key is retired after this many operations, so that its history can be checked quickly even with unknown outcomes.
+    /// A key is retired after this many operations, so that its history can be checked quickly even with unknown
+    /// outcomes.
     private static let operationsPerKey = 40
     private var keys: [(name: String, operations: Int)]
     private var lastKey = 0
@@ -75,7 +77,8 @@ struct Workload {
     /// Expands a value's name into its bytes. A name such as "17-3" consists of a number and the amount of padding.
     static func bytes(of name: String) -> [UInt8] {
         let parts = name.split(separator: "-")
-        return Array(name.utf8) + [UInt8](repeating: UInt8(ascii: "x"), count: parts.count == 2 ? Int(parts[1]) ?? 0 : 0)
+        return Array(name.utf8)
+            + [UInt8](repeating: UInt8(ascii: "x"), count: parts.count == 2 ? Int(parts[1]) ?? 0 : 0)
     }
 
     /// Returns the name of a value. Truncated or altered bytes get a name that matches no written value.
@@ -98,7 +101,10 @@ struct Workload {
         clients[client].pending = nil
         if outcome == .unknown { unknown += 1 } else { succeeded += 1 }
         histories[pending.key, default: []].append(
-            (KeyOperation(client: client, pending.action, outcome, called: pending.called, returned: now), pending.request))
+            (
+                KeyOperation(client: client, pending.action, outcome, called: pending.called, returned: now),
+                pending.request
+            ))
     }
 
     mutating func tookEffect(_ request: UInt64, _ outcome: KeyOperation.Outcome, at now: UInt64) {
@@ -109,8 +115,8 @@ struct Workload {
 
     /// The histories in key order.
     ///
-    /// A write without a response that was applied took effect before it was first applied; one that was never applied had no
-    /// effect. No outcome remains unknown, which keeps the search short.
+    /// A write without a response that was applied took effect before it was first applied; one that was never applied
+    /// had no effect. No outcome remains unknown, which keeps the search short.
     var allHistories: [(key: String, history: [KeyOperation])] {
         histories.keys.sorted().map { key in
             (

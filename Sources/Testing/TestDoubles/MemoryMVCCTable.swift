@@ -33,7 +33,9 @@ package struct MemoryMVCCTable: MVCCTable, Equatable, Sendable {
     package init() {}
 
     /// The leases, ordered by id.
-    package var leases: [(id: Int64, seconds: Int64)] { leaseTTLs.sorted { $0.key < $1.key }.map { ($0.key, $0.value) } }
+    package var leases: [(id: Int64, seconds: Int64)] {
+        leaseTTLs.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+    }
 
     /// The number of retained states and tombstones.
     package var retainedChangeCount: Int { entries.reduce(0) { $0 + $1.changes.count } }

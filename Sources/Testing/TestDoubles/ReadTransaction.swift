@@ -1,7 +1,8 @@
 import SQLite
 import StorageFiles
 
-/// An open read transaction on a database file, such as a forgotten `sqlite3` shell has. It pins the WAL until it is released.
+/// An open read transaction on a database file, such as a forgotten `sqlite3` shell has. It pins the WAL until it is
+/// released.
 package final class ReadTransaction {
     private let connection: Connection
 

@@ -22,7 +22,8 @@ struct CallTests {
 
     init() {
         let loop = MultiThreadedEventLoopGroup.currentEventLoop ?? MultiThreadedEventLoopGroup.singleton.next()
-        services = V3Services(ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
+        services = V3Services(
+            ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
     }
 
     private func put(_ key: String, _ value: String = "v", lease: Int64 = 0) {
@@ -31,7 +32,9 @@ struct CallTests {
         replica.propose(.operation(.put(request)), client: []) { _ in }
     }
 
-    private func open(_ method: String, _ responseStream: CollectingResponseStream, _ caller: Caller = Caller(address: []))
+    private func open(
+        _ method: String, _ responseStream: CollectingResponseStream, _ caller: Caller = Caller(address: [])
+    )
         throws -> any RequestStream
     {
         guard case .stream(let open)? = services.methods[method]?.handler else { throw V3Error.unknownMethod(method) }
@@ -39,7 +42,8 @@ struct CallTests {
     }
 
     private func watch(
-        _ key: String, id: Int64 = 0, since: Int64 = 0, _ change: (inout Etcdserverpb_WatchCreateRequest) -> Void = { _ in }
+        _ key: String, id: Int64 = 0, since: Int64 = 0,
+        _ change: (inout Etcdserverpb_WatchCreateRequest) -> Void = { _ in }
     ) -> ByteBuffer {
         var create = Etcdserverpb_WatchCreateRequest()
         create.key = Data(key.utf8)
@@ -84,7 +88,9 @@ struct CallTests {
         call.responsesBecameWritable()
         let responses = try responseStream.takeMessages(as: Etcdserverpb_WatchResponse.self)
         #expect(responses.flatMap(\.events).map(\.kv.modRevision) == Array(2...501))
-        #expect(responses.last?.watchID == -1 && responses.last?.events.isEmpty == true && responses.last?.header.revision == 501)
+        #expect(
+            responses.last?.watchID == -1 && responses.last?.events.isEmpty == true
+                && responses.last?.header.revision == 501)
     }
 
     @Test("A flood of progress requests makes the replica answer twice, the second time after the last request")
@@ -123,12 +129,14 @@ struct CallTests {
 
     @Test func watchBeyondItsShareIsCancelledAlone() throws {
         let responseStream = CollectingResponseStream()
-        let call = try open("/etcdserverpb.Watch/Watch", responseStream, Caller(chargedTo: MemoryBudget(maxBytes: 100_000)))
+        let call = try open(
+            "/etcdserverpb.Watch/Watch", responseStream, Caller(chargedTo: MemoryBudget(maxBytes: 100_000)))
         for _ in 0..<200 { call.receive(watch("a")) }
         let rejection = try Etcdserverpb_WatchResponse(decoding: try #require(responseStream.messages.last))
         #expect(
             rejection.created && rejection.canceled && rejection.watchID == -1
-                && rejection.cancelReason.contains("too many requests") && rejection.cancelReason.hasSuffix("--memory-budget"))
+                && rejection.cancelReason.contains("too many requests")
+                && rejection.cancelReason.hasSuffix("--memory-budget"))
         #expect(responseStream.end == nil && replica.openStreams == 1)
     }
 
@@ -147,7 +155,9 @@ struct CallTests {
         let call = WatchCall(services.context, Caller(address: []), responseStream)
         for _ in 0..<300 { call.receive(watch("a")) }
         let root = Array("root".utf8)
-        for command in [V3AuthCommand.addUser(root, password: nil), .addRole(root), .grantRole(root, to: root), .enable] {
+        for command in [
+            V3AuthCommand.addUser(root, password: nil), .addRole(root), .grantRole(root, to: root), .enable,
+        ] {
             if case .enable = command { replica.heldBulkWork = [] }
             replica.changeV3Auth(command, client: []) { _ in }
         }
@@ -218,7 +228,8 @@ struct CallTests {
 
     @Test func cancelledDefragmentationsDoNotPileUp() throws {
         let loop = EmbeddedEventLoop()
-        let services = V3Services(ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
+        let services = V3Services(
+            ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
         let method = "/etcdserverpb.Maintenance/Defragment"
         guard case .unary(let call)? = services.methods[method]?.handler else { throw V3Error.unknownMethod(method) }
         replica.store.heldReclaims = []
@@ -237,7 +248,9 @@ struct CallTests {
     @Test("A denied watch is retried after catching up, and later requests are paused until then")
     func deniedWatchIsRetriedAfterCatchUp() throws {
         let root = Array("root".utf8)
-        for command in [V3AuthCommand.addUser(root, password: nil), .addRole(root), .grantRole(root, to: root), .enable] {
+        for command in [
+            V3AuthCommand.addUser(root, password: nil), .addRole(root), .grantRole(root, to: root), .enable,
+        ] {
             replica.changeV3Auth(command, client: []) { _ in }
         }
         replica.store.heldCatchUps = []
@@ -249,7 +262,8 @@ struct CallTests {
         replica.store.heldCatchUps?.removeFirst()(nil)
         let served = try responseStream.takeMessages(as: Etcdserverpb_WatchResponse.self)
         #expect(
-            served.map(\.watchID) == [1] && responseStream.pauses == 0 && served.allSatisfy { $0.created && !$0.canceled },
+            served.map(\.watchID) == [1] && responseStream.pauses == 0
+                && served.allSatisfy { $0.created && !$0.canceled },
             "\(served)")
 
         replica.changeV3Auth(.enable, client: Array("root@x".utf8)) { _ in }
@@ -257,12 +271,16 @@ struct CallTests {
         call.receive(watch("b"))
         replica.store.heldCatchUps?.removeFirst()(nil)
         let responses = try responseStream.takeMessages(as: Etcdserverpb_WatchResponse.self)
-        #expect(responses.count == 1 && responses.allSatisfy { $0.canceled && $0.cancelReason.contains("user name is empty") })
+        #expect(
+            responses.count == 1
+                && responses.allSatisfy { $0.canceled && $0.cancelReason.contains("user name is empty") })
     }
 
     @Test func electionDeniesAReadBeforeItReachesTheStore() {
         let root = Array("root".utf8)
-        for command in [V3AuthCommand.addUser(root, password: nil), .addRole(root), .grantRole(root, to: root), .enable] {
+        for command in [
+            V3AuthCommand.addUser(root, password: nil), .addRole(root), .grantRole(root, to: root), .enable,
+        ] {
             replica.changeV3Auth(command, client: []) { _ in }
         }
         // A read would fail with this instead.
@@ -309,7 +327,9 @@ struct CallTests {
     @Test("Keep-alives continue after the stream's token expires, but not after a password change")
     func keepAliveSurvivesTokenExpiryButNotPasswordChange() throws {
         let root = Array("root".utf8)
-        for command in [V3AuthCommand.addUser(root, password: [1]), .addRole(root), .grantRole(root, to: root), .enable] {
+        for command in [
+            V3AuthCommand.addUser(root, password: [1]), .addRole(root), .grantRole(root, to: root), .enable,
+        ] {
             replica.changeV3Auth(command, client: []) { _ in }
         }
         let secret = SimpleToken.random()
@@ -378,7 +398,8 @@ struct CallTests {
         for number in 100..<400 { put("k\(number)") }
         let responseStream = CollectingResponseStream()
         let loop = EmbeddedEventLoop()
-        let services = V3Services(ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
+        let services = V3Services(
+            ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
         let call = RangeStreamCall(services.context, Caller(address: []), responseStream)
         var request = Etcdserverpb_RangeRequest()
         request.key = Data("k".utf8)
@@ -391,7 +412,8 @@ struct CallTests {
         call.responsesBecameWritable()
         let responses = try responseStream.takeMessages(as: Etcdserverpb_RangeStreamResponse.self).map(\.rangeResponse)
         #expect(responses.first?.kvs.count == 10)
-        #expect(responses.flatMap(\.kvs).map { String(decoding: $0.key, as: UTF8.self) } == (100..<400).map { "k\($0)" })
+        #expect(
+            responses.flatMap(\.kvs).map { String(decoding: $0.key, as: UTF8.self) } == (100..<400).map { "k\($0)" })
         #expect(
             responses.last?.count == 300 && responses.last?.header.revision == 301
                 && responses.dropLast().allSatisfy { !$0.hasHeader })
@@ -401,7 +423,8 @@ struct CallTests {
     @Test("Large responses wait for memory in order, skipping cancelled calls; small ones are built at once")
     func largeRangesQueueForMemoryAndSmallOnesDoNot() throws {
         let loop = EmbeddedEventLoop()
-        let services = V3Services(ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
+        let services = V3Services(
+            ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
         guard case .unary(let range)? = services.methods["/etcdserverpb.KV/Range"]?.handler else {
             throw V3Error.unknownMethod("Range")
         }
@@ -417,7 +440,8 @@ struct CallTests {
                 switch result {
                 case .success(let body):
                     let response = try? Etcdserverpb_RangeResponse(serializedBytes: Array(body.readableBytesView))
-                    results.append("\(name): \(response?.kvs.count ?? -1) of \(response?.count ?? -1) \(response?.more ?? true)")
+                    results.append(
+                        "\(name): \(response?.kvs.count ?? -1) of \(response?.count ?? -1) \(response?.more ?? true)")
                 case .failure(let error): results.append("\(name): \(error.message)")
                 }
             }
@@ -443,7 +467,8 @@ struct CallTests {
         replica.leader = 0
         for requires in [true, false] {
             let responseStream = CollectingResponseStream()
-            let call = try open("/etcdserverpb.Watch/Watch", responseStream, Caller(address: [], requiresLeader: requires))
+            let call = try open(
+                "/etcdserverpb.Watch/Watch", responseStream, Caller(address: [], requiresLeader: requires))
             call.receive(watch("a"))
             #expect(responseStream.end == (requires ? .some(.noLeader) : nil))
         }

@@ -16,7 +16,8 @@ struct EventMemoryTests {
         let encodings = EventEncodings()
         func encode(_ keys: UInt8..., from start: UInt8, to end: UInt8) -> EventEncodings.Encoding {
             let events = keys.map { SharedMVCCEvent(MVCCEvent(KeyValue(key: [$0], modified: 7))) }
-            return encodings.encoding(of: events[...], for: MVCCWatch(id: 0, range: KeyRange([start], .before([end]))), as: nil)
+            return encodings.encoding(
+                of: events[...], for: MVCCWatch(id: 0, range: KeyRange([start], .before([end]))), as: nil)
         }
         #expect(encode(5, from: 1, to: 6) === encode(5, from: 5, to: 9))
         #expect(encode(5, 2, from: 1, to: 6) === encode(5, 2, from: 1, to: 6))
@@ -31,9 +32,12 @@ struct EventMemoryTests {
         let stream = CollectingResponseStream()
         let admission = EventAdmission(caller, stream, loop: loop)
         let handler = HealthWatchCall(stream)
-        #expect(other.reserve(.response, 2 << 20) && !admission.admits(2 << 20, orResumes: handler) && !admission.isOpen)
+        #expect(
+            other.reserve(.response, 2 << 20) && !admission.admits(2 << 20, orResumes: handler) && !admission.isOpen)
         if isFreed { other.account?.close() }
         loop.advanceTime(by: .minutes(1))
-        #expect(isFreed ? stream.end == nil && admission.admits(2 << 20, orResumes: handler) : stream.end == .some(.timedOut))
+        #expect(
+            isFreed
+                ? stream.end == nil && admission.admits(2 << 20, orResumes: handler) : stream.end == .some(.timedOut))
     }
 }

@@ -87,11 +87,13 @@ struct GatewayTests {
             ).body
         }
         for key in ["a", "b", "c"] {
-            #expect(try post(server, "/v3/kv/put", #"{"key":"\#(base64(key))","value":"\#(base64("old"))"}"#).status == 200)
+            #expect(
+                try post(server, "/v3/kv/put", #"{"key":"\#(base64(key))","value":"\#(base64("old"))"}"#).status == 200)
         }
         #expect(try txn(deletingTo: base64("c")).contains("etcdserver: duplicate key given in txn request"))
         #expect(try txn(deletingTo: base64("\0")).contains(#""deleted":"3""#))
-        let remaining = try post(server, "/v3/kv/range", #"{"key":"\#(base64("\0"))","range_end":"\#(base64("\0"))"}"#).body
+        let remaining = try post(server, "/v3/kv/range", #"{"key":"\#(base64("\0"))","range_end":"\#(base64("\0"))"}"#)
+            .body
         #expect(
             remaining.contains(#""count":"1""#) && remaining.contains(#""value":"\#(base64("new"))""#)
                 && remaining.contains(#""version":"1""#), "\(remaining)")
@@ -100,11 +102,15 @@ struct GatewayTests {
     @Test("Several requests in one body get one response line each, in order")
     func streamedRequestsGetResponsesInOrder() throws {
         let server = try APIServer()
-        for lease in 7...8 { #expect(try post(server, "/v3/lease/grant", #"{"ID":\#(lease),"TTL":\#(lease)00}"#).status == 200) }
+        for lease in 7...8 {
+            #expect(try post(server, "/v3/lease/grant", #"{"ID":\#(lease),"TTL":\#(lease)00}"#).status == 200)
+        }
         let client = try server.client()
         client.send(APIServer.request("POST", "/v3/lease/keepalive", form: #"{"ID":7}{"ID":"9"} {"ID":8}"#))
         let response = try client.receive(through: "\r\n0\r\n\r\n")
-        let found = response.matches(of: /"ID":"(\d)"(,"TTL":"(\d+)")?/).map { "\($0.output.1) \($0.output.3 ?? "none")" }
+        let found = response.matches(of: /"ID":"(\d)"(,"TTL":"(\d+)")?/).map {
+            "\($0.output.1) \($0.output.3 ?? "none")"
+        }
         #expect(found == ["7 700", "9 none", "8 800"], "\(response)")
     }
 
@@ -135,7 +141,8 @@ struct GatewayTests {
     func invalidBase64OrJSONIsRejected(body: String, reason: String) throws {
         let server = try APIServer()
         #expect(
-            try post(server, "/v3/kv/put", #"{"key":"Zm9v","new":{"value":"a","x":["}"]},"value":"Zm8="}"#).status == 200,
+            try post(server, "/v3/kv/put", #"{"key":"Zm9v","new":{"value":"a","x":["}"]},"value":"Zm8="}"#).status
+                == 200,
             "unknown fields are ignored")
         let response = try post(server, "/v3/kv/put", body)
         #expect(response.status == 400 && response.contains("\"error\":\"\(reason)\""), "\(response)")
@@ -153,7 +160,8 @@ struct GatewayTests {
         for (path, body) in [("kv/range", #"{"key":"YQ=="}"#), ("kv/put", #"{"key":"YQ=="}"#), ("lease/leases", "{}")] {
             let response = try post(server, "/v3/\(path)", body)
             #expect(
-                response.status == 503 && response.contains("etcdserver: rpc not supported for learner"), "\(path): \(response)")
+                response.status == 503 && response.contains("etcdserver: rpc not supported for learner"),
+                "\(path): \(response)")
         }
         #expect(try post(server, "/v3/watch", #"{"create_request":{"key":"YQ=="}}"#).status == 503)
     }
@@ -187,17 +195,20 @@ struct GatewayTests {
             #expect(try post(server, "/v3/" + request.0, request.1).status == 200)
         }
         func alarm(_ action: String) throws {
-            #expect(try post(server, "/v3/maintenance/alarm", #"{"action":"\#(action)","alarm":"CORRUPT"}"#).status == 200)
+            #expect(
+                try post(server, "/v3/maintenance/alarm", #"{"action":"\#(action)","alarm":"CORRUPT"}"#).status == 200)
         }
         try alarm("ACTIVATE")
         for (path, body) in [
             ("kv/put", #"{"key":"YQ=="}"#), ("kv/txn", #"{"success":[{"request_delete_range":{"key":"YQ=="}}]}"#),
             ("lease/grant", #"{"TTL":60}"#),
-            ("kv/deleterange", #"{"key":"YQ=="}"#), ("lease/revoke", #"{"ID":7}"#), ("kv/compaction", #"{"revision":2}"#),
+            ("kv/deleterange", #"{"key":"YQ=="}"#), ("lease/revoke", #"{"ID":7}"#),
+            ("kv/compaction", #"{"revision":2}"#),
             ("lock/unlock", #"{"key":"YQ=="}"#),
         ] {
             let response = try post(server, "/v3/\(path)", body)
-            #expect(response.status == 500 && response.body.contains("etcdserver: corrupt cluster"), "\(path): \(response)")
+            #expect(
+                response.status == 500 && response.body.contains("etcdserver: corrupt cluster"), "\(path): \(response)")
         }
         #expect(try post(server, "/v3/kv/range", #"{"key":"YQ=="}"#).body.contains(#""count":"1""#))
         try alarm("DEACTIVATE")
@@ -233,7 +244,9 @@ struct GatewayTests {
         try server.onLoop { $0.store.quotaBytes = 10_000 }
         let long = String(repeating: "A", count: 8000)
         #expect(try post(server, "/v3/kv/put", #"{"key":"YQ==","value":"\#(long)"}"#).status == 429)
-        #expect(try post(server, "/v3/kv/txn", #"{"success":[{"request_put":{"key":"YQ==","value":"\#(long)"}}]}"#).status == 429)
+        #expect(
+            try post(server, "/v3/kv/txn", #"{"success":[{"request_put":{"key":"YQ==","value":"\#(long)"}}]}"#).status
+                == 429)
         #expect(try post(server, "/v3/kv/put", #"{"key":"YQ==","value":"\#(long.prefix(4000))"}"#).status == 200)
         #expect(try post(server, "/v3/kv/deleterange", #"{"key":"YQ=="}"#).body.contains(#""deleted":"1""#))
     }
@@ -248,28 +261,35 @@ struct GatewayTests {
         try server.onLoop { $0.leader = 0 }
         #expect(try server.send("GET", "/livez").status == 200)
         let failed = try server.send("GET", "/readyz")
-        #expect(failed.status == 503 && failed.body.contains("[-]linearizable_read failed: etcdserver: no leader"), "\(failed)")
+        #expect(
+            failed.status == 503 && failed.body.contains("[-]linearizable_read failed: etcdserver: no leader"),
+            "\(failed)")
         #expect(try server.send("GET", "/readyz?exclude=linearizable_read").status == 200)
         #expect(try server.send("GET", "/readyz/data_corruption").status == 200)
         #expect(try server.send("GET", "/readyz/linearizable_read?exclude=linearizable_read").status == 503)
-        #expect(try server.send("GET", "/readyz/other").status == 404 && server.send("GET", "/livez/non_learner").status == 404)
+        #expect(
+            try server.send("GET", "/readyz/other").status == 404
+                && server.send("GET", "/livez/non_learner").status == 404)
         let page = try server.send("GET", "/metrics")
         #expect(page.contains(#"etcd_server_healthcheck{name="linearizable_read",type="readyz"} 0"#))
-        #expect(page.contains(#"etcd_server_healthchecks_total{name="linearizable_read",status="error",type="readyz"} 2"#))
+        #expect(
+            page.contains(#"etcd_server_healthchecks_total{name="linearizable_read",status="error",type="readyz"} 2"#))
     }
 
     @Test("A request that requires a leader is rejected by a member without one")
     func requireLeaderRequestFailsWithoutLeader() throws {
         let server = try APIServer()
         let sendRange = { (value: String) in
-            try server.send("POST", "/v3/kv/range", form: #"{"key":"YQ=="}"#, fields: "Grpc-Metadata-hasleader: \(value)\r\n")
+            try server.send(
+                "POST", "/v3/kv/range", form: #"{"key":"YQ=="}"#, fields: "Grpc-Metadata-hasleader: \(value)\r\n")
         }
         #expect(try sendRange("true").status == 200)
         try server.onLoop { $0.leader = 0 }
         let rejected = try sendRange("true")
         #expect(rejected.status == 503 && rejected.body.contains("etcdserver: no leader"), "\(rejected)")
         #expect(try sendRange("false").status == 200)
-        let users = try server.send("POST", "/v3/auth/user/list", form: "{}", fields: "Grpc-Metadata-hasleader: true\r\n")
+        let users = try server.send(
+            "POST", "/v3/auth/user/list", form: "{}", fields: "Grpc-Metadata-hasleader: true\r\n")
         #expect(users.status == 503 && users.body.contains("etcdserver: no leader"), "\(users)")
     }
 }

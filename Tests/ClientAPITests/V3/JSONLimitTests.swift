@@ -19,7 +19,9 @@ struct JSONLimitTests {
         let server = try APIServer()
         try server.onLoop { replica in
             let root = Array("root".utf8)
-            let setup: [V3AuthCommand] = [.addUser(root, password: nil), .addRole(root), .grantRole(root, to: root), .enable]
+            let setup: [V3AuthCommand] = [
+                .addUser(root, password: nil), .addRole(root), .grantRole(root, to: root), .enable,
+            ]
             for command in setup { replica.changeV3Auth(command, client: []) { _ in } }
         }
         // Parsing would report the syntax error instead.

@@ -41,7 +41,9 @@ struct JWTProviderTests {
 
     private static let rsa: Pair = {
         // Key generation fails only when out of memory.
-        guard let key = try? _RSA.Signing.PrivateKey(keySize: .bits2048) else { return Pair(privatePEM: "", publicPEM: "") }
+        guard let key = try? _RSA.Signing.PrivateKey(keySize: .bits2048) else {
+            return Pair(privatePEM: "", publicPEM: "")
+        }
         return Pair(privatePEM: key.pemRepresentation, publicPEM: key.publicKey.pemRepresentation)
     }()
 
@@ -60,7 +62,9 @@ struct JWTProviderTests {
         }
     }
 
-    @Test("A token signed by one member verifies with only the public key until it expires", arguments: JWTProvider.methods)
+    @Test(
+        "A token signed by one member verifies with only the public key until it expires",
+        arguments: JWTProvider.methods)
     func signedTokenVerifiesUntilExpiry(method: String) async throws {
         let isShared = method.hasPrefix("HS")
         let pair = Self.pair(method)
@@ -69,9 +73,11 @@ struct JWTProviderTests {
             method: method, publicKey: isShared ? nil : Array(pair.publicPEM.utf8), privateKey: secret, ttlSeconds: 10)
         let verifier =
             isShared
-            ? signer : try JWTProvider(method: method, publicKey: Array(pair.publicPEM.utf8), privateKey: nil, ttlSeconds: 10)
+            ? signer
+            : try JWTProvider(method: method, publicKey: Array(pair.publicPEM.utf8), privateKey: nil, ttlSeconds: 10)
         let token = try #require(await signer.makeToken("a\"b", revision: 7, at: 100))
-        #expect(await verifier.claims(of: token, at: 109) == JWTProvider.Claims(username: "a\"b", revision: 7, exp: 110))
+        #expect(
+            await verifier.claims(of: token, at: 109) == JWTProvider.Claims(username: "a\"b", revision: 7, exp: 110))
         #expect(await verifier.claims(of: token, at: 110) == nil)
         if !isShared { #expect(await verifier.makeToken("a", revision: 1, at: 0) == nil) }
         var letters = Array(token)
@@ -85,7 +91,8 @@ struct JWTProviderTests {
         }
     }
 
-    @Test("No forged HMAC signature verifies, whatever its last byte or length", arguments: ["HS256", "HS384", "HS512"])
+    @Test(
+        "No forged HMAC signature verifies, whatever its last byte or length", arguments: ["HS256", "HS384", "HS512"])
     func forgedSignatureIsRejected(method: String) async throws {
         let provider = try JWTProvider(method: method, publicKey: nil, privateKey: Array("secret".utf8), ttlSeconds: 10)
         let parts = try #require(await provider.makeToken("root", revision: 1, at: 0)).split(separator: ".")
@@ -100,9 +107,12 @@ struct JWTProviderTests {
 
     @Test("A token from a Go program verifies (signed as in RFC 7515, appendix A.1)")
     func tokenFromGoLibraryVerifies() async throws {
-        // golang-jwt with the secret `secret`: {"alg":"HS256","typ":"JWT"}.{"exp":4102444800,"revision":3,"username":"root"}
-        let signed = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJleHAiOjQxMDI0NDQ4MDAsInJldmlzaW9uIjozLCJ1c2VybmFtZSI6InJvb3QifQ"
-        let code = HMAC<SHA256>.authenticationCode(for: Data(signed.utf8), using: SymmetricKey(data: Data("secret".utf8)))
+        // golang-jwt with the secret `secret`:
+        // {"alg":"HS256","typ":"JWT"}.{"exp":4102444800,"revision":3,"username":"root"}
+        let signed =
+            "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJleHAiOjQxMDI0NDQ4MDAsInJldmlzaW9uIjozLCJ1c2VybmFtZSI6InJvb3QifQ"
+        let code = HMAC<SHA256>.authenticationCode(
+            for: Data(signed.utf8), using: SymmetricKey(data: Data("secret".utf8)))
         let signature = Data(code).base64EncodedString().replacing("+", with: "-").replacing("/", with: "_").replacing(
             "=", with: "")
         let key = try JWTProvider(method: "HS256", publicKey: nil, privateKey: Array("secret".utf8), ttlSeconds: 1)
@@ -121,7 +131,9 @@ struct JWTProviderTests {
         for header in [#"{"alg":"none"}"#, #"{"alg":"HS384"}"#, #"{"alg":"RS256"}"#, "{}", ""] {
             #expect(await !isAccepted(header), "\(header)")
         }
-        for field in [#""kid":"k""#, #""jwk":{"kty":"oct","k":"eA"}"#, #""x5c":["AA=="]"#, #""crit":["x"]"#, #""x":1e300"#] {
+        for field in [
+            #""kid":"k""#, #""jwk":{"kty":"oct","k":"eA"}"#, #""x5c":["AA=="]"#, #""crit":["x"]"#, #""x":1e300"#,
+        ] {
             let header = #"{"alg":"HS256",\#(field)}"#
             #expect(await isAccepted(header), "\(header)")
             #expect(await !isAccepted(header, secret: "x"), "\(header)")
@@ -155,7 +167,8 @@ struct JWTProviderTests {
         func failure(_ method: String, _ publicPEM: String?, _ privatePEM: String?) -> JWTProvider.Failure? {
             do throws(JWTProvider.Failure) {
                 _ = try JWTProvider(
-                    method: method, publicKey: publicPEM.map { Array($0.utf8) }, privateKey: privatePEM.map { Array($0.utf8) },
+                    method: method, publicKey: publicPEM.map { Array($0.utf8) },
+                    privateKey: privatePEM.map { Array($0.utf8) },
                     ttlSeconds: 1)
                 return nil
             } catch {

@@ -18,13 +18,16 @@ struct LockCancellationTests {
 
     init() {
         let loop = MultiThreadedEventLoopGroup.currentEventLoop ?? MultiThreadedEventLoopGroup.singleton.next()
-        services = V3Services(ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
+        services = V3Services(
+            ServiceContext(replica, settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
         for lease: Int64 in [1, 2] { _ = replica.store.apply(.grant(lease: lease, seconds: 600)) }
     }
 
     /// The leases that have a key under the name.
     private var queue: [Int64] {
-        replica.store.store.table.states(in: KeyRange(Array("l/".utf8), .open), at: nil, limit: .none, withValues: false).map(
+        replica.store.store.table.states(
+            in: KeyRange(Array("l/".utf8), .open), at: nil, limit: .none, withValues: false
+        ).map(
             \.lease)
     }
 
@@ -72,7 +75,9 @@ struct LockCancellationTests {
         #expect(queue == [1])
     }
 
-    @Test("A waiter whose key was deleted is not granted, even if the key was created again", arguments: methods, [false, true])
+    @Test(
+        "A waiter whose key was deleted is not granted, even if the key was created again", arguments: methods,
+        [false, true])
     func waiterWithoutItsKeyIsNotGranted(method: String, isRecreated: Bool) throws {
         guard case .unary(let serve)? = services.methods[method]?.handler else { throw V3Error.unknownMethod(method) }
         try call(method, lease: 1)
@@ -95,7 +100,9 @@ struct LockCancellationTests {
         #expect(queue.isEmpty)
     }
 
-    @Test("A call that is cancelled after its client has repeated it leaves the key to the repeated call", arguments: methods)
+    @Test(
+        "A call that is cancelled after its client has repeated it leaves the key to the repeated call",
+        arguments: methods)
     func lateCancellationKeepsKeyOfRepeatedCall(method: String) throws {
         try call(method, lease: 1)
         let first = Caller(address: [])

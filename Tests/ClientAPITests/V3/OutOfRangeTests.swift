@@ -7,7 +7,9 @@ struct OutOfRangeTests {
 
     init() throws { server = try APIServer() }
 
-    private func post(_ path: String, _ body: String) throws -> String { try server.send("POST", "/v3/" + path, form: body) }
+    private func post(_ path: String, _ body: String) throws -> String {
+        try server.send("POST", "/v3/" + path, form: body)
+    }
 
     @Test(arguments: [-1, -4, 5, Int32.min, Int32.max])
     func compareWithUnknownTargetOrResultIsRejected(number: Int32) throws {

@@ -18,6 +18,8 @@ struct ReadEncoderTests {
         for start in starts.reversed() { body.endMessage(at: start) }
         body.writeField(2, true)
         let decoded = try Etcdserverpb_TxnResponse(serializedBytes: Array(body.readableBytesView))
-        #expect(decoded.succeeded && decoded.responses.first?.responseTxn.responses.first?.response == .responseRange(state))
+        #expect(
+            decoded.succeeded && decoded.responses.first?.responseTxn.responses.first?.response == .responseRange(state)
+        )
     }
 }

@@ -11,7 +11,8 @@ import Testing
 @testable import ClientAPI
 @testable import V3API
 
-/// Tests users, roles and tokens through the JSON gateway. The conformance suite records etcd's responses to the same cases.
+/// Tests users, roles and tokens through the JSON gateway. The conformance suite records etcd's responses to the same
+/// cases.
 @Suite("v3 authentication")
 struct V3AuthTests {
     private let server: APIServer
@@ -70,11 +71,16 @@ struct V3AuthTests {
         let denied = "etcdserver: permission denied"
         #expect(try errorMessage("kv/range", key("a")) == "etcdserver: user name is empty")
         #expect(try errorMessage("kv/range", key("a"), as: "wrong.1") == "etcdserver: invalid auth token")
-        #expect(try errorMessage("kv/range", key("a"), as: user) == "" && errorMessage("kv/range", key("b"), as: user) == denied)
-        #expect(try errorMessage("kv/put", key("b"), as: user) == "" && errorMessage("kv/put", key("a"), as: user) == denied)
+        #expect(
+            try errorMessage("kv/range", key("a"), as: user) == ""
+                && errorMessage("kv/range", key("b"), as: user) == denied)
+        #expect(
+            try errorMessage("kv/put", key("b"), as: user) == "" && errorMessage("kv/put", key("a"), as: user) == denied
+        )
         #expect(try errorMessage("kv/put", #"{"key":"Yg==","prev_kv":true}"#, as: user) == denied)
         #expect(
-            try errorMessage("kv/txn", #"{"success":[{"request_txn":{"failure":[{"request_put":{"key":"YQ=="}}]}}]}"#, as: user)
+            try errorMessage(
+                "kv/txn", #"{"success":[{"request_txn":{"failure":[{"request_put":{"key":"YQ=="}}]}}]}"#, as: user)
                 == denied)
         for path in ["auth/user/list", "auth/disable", "cluster/member/remove", "maintenance/transfer-leadership"] {
             #expect(try errorMessage(path, "{}", as: user) == denied, "\(path)")
@@ -91,7 +97,9 @@ struct V3AuthTests {
         let clients = try server.onLoop { $0.clients.map { String(decoding: $0, as: UTF8.self) } }
         #expect(clients.contains { $0.hasPrefix("u@127.0.0.1:") }, "the log entry records the user")
         try postExpectingOK("auth/disable", as: root)
-        #expect(try errorMessage("kv/range", key("b"), as: "wrong.1") == "", "tokens are ignored while authentication is off")
+        #expect(
+            try errorMessage("kv/range", key("b"), as: "wrong.1") == "",
+            "tokens are ignored while authentication is off")
     }
 
     @Test("A changed password invalidates the old one; a role change keeps tokens valid")
@@ -99,15 +107,18 @@ struct V3AuthTests {
         try enableAuth()
         let root = try token("root", "secret")
         let user = try token("u", "pw")
-        #expect(try errorMessage("auth/authenticate", #"{"name":"u","password":"bad"}"#).contains("authentication failed"))
-        #expect(try errorMessage("auth/authenticate", #"{"name":"v","password":"pw"}"#).contains("authentication failed"))
+        #expect(
+            try errorMessage("auth/authenticate", #"{"name":"u","password":"bad"}"#).contains("authentication failed"))
+        #expect(
+            try errorMessage("auth/authenticate", #"{"name":"v","password":"pw"}"#).contains("authentication failed"))
         try postExpectingOK("auth/role/revoke", #"{"role":"r","key":"YQ=="}"#, as: root)
         #expect(
             try errorMessage("kv/range", key("a"), as: user) == "etcdserver: permission denied"
                 && errorMessage("kv/range", key("c"), as: user) == "")
         // The cached result for the old password must not be used.
         try postExpectingOK("auth/user/changepw", #"{"name":"u","password":"new"}"#, as: root)
-        #expect(try errorMessage("auth/authenticate", #"{"name":"u","password":"pw"}"#).contains("authentication failed"))
+        #expect(
+            try errorMessage("auth/authenticate", #"{"name":"u","password":"pw"}"#).contains("authentication failed"))
         #expect(try errorMessage("kv/range", key("c"), as: token("u", "new")) == "")
         try postExpectingOK("auth/user/changepw", #"{"name":"u","password":""}"#, as: root)
         #expect(
@@ -121,9 +132,13 @@ struct V3AuthTests {
         let user = try token("u", "pw")
         let body = key("a")
         for name in ["Authorization", "Grpc-Metadata-Token", "grpc-metadata-token", "Grpc-Metadata-Authorization"] {
-            #expect(try server.send("POST", "/v3/kv/range", form: body, fields: "\(name): \(user)\r\n").status == 200, "\(name)")
+            #expect(
+                try server.send("POST", "/v3/kv/range", form: body, fields: "\(name): \(user)\r\n").status == 200,
+                "\(name)")
         }
-        #expect(try server.send("POST", "/v3/kv/range", form: body, fields: "Grpc-Metadata-Other: \(user)\r\n").status != 200)
+        #expect(
+            try server.send("POST", "/v3/kv/range", form: body, fields: "Grpc-Metadata-Other: \(user)\r\n").status
+                != 200)
     }
 
     @Test("The v2 member endpoints are protected even if only v3 authentication is on")
@@ -136,7 +151,8 @@ struct V3AuthTests {
             #expect(try server.send("DELETE", "/v2/members/7", fields: field).status == status, "\(credentials)")
         }
         #expect(
-            try server.send("DELETE", "/v2/members/7", fields: "Authorization: \(try token("root", "secret"))\r\n").status == 404)
+            try server.send("DELETE", "/v2/members/7", fields: "Authorization: \(try token("root", "secret"))\r\n")
+                .status == 404)
         #expect(try server.send("GET", "/v2/members").status == 401)
     }
 
@@ -149,7 +165,8 @@ struct V3AuthTests {
             let client = try server.client()
             client.send(
                 APIServer.request(
-                    "POST", "/v3/watch", form: #"{"create_request":\#(key(name))}"#, fields: "Authorization: \(user)\r\n"))
+                    "POST", "/v3/watch", form: #"{"create_request":\#(key(name))}"#,
+                    fields: "Authorization: \(user)\r\n"))
             return client
         }
         let denied = try open("b")
@@ -181,7 +198,8 @@ struct V3AuthTests {
         let other = ForeignToken.make(user: "root", revision: 99, secret: "two")
         #expect(try tests.errorMessage("kv/range", tests.key("a"), as: other) == "etcdserver: invalid auth token")
         try tests.postExpectingOK("auth/role/add", #"{"name":"s"}"#, as: root)
-        #expect(try tests.errorMessage("kv/range", tests.key("a"), as: user) == "etcdserver: revision of auth store is old")
+        #expect(
+            try tests.errorMessage("kv/range", tests.key("a"), as: user) == "etcdserver: revision of auth store is old")
         try tests.postExpectingOK("auth/disable", as: root)
     }
 }
@@ -196,7 +214,8 @@ struct V3AuthorizerTests {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         authorizer = V3Authorizer(replica, hasher: PasswordHasher(loop: loop), jwt: nil)
         for command: V3AuthCommand in [
-            .addUser(BuiltIn.root, password: [1]), .grantRole(BuiltIn.root, to: BuiltIn.root), .addUser([7], password: nil),
+            .addUser(BuiltIn.root, password: [1]), .grantRole(BuiltIn.root, to: BuiltIn.root),
+            .addUser([7], password: nil),
             .addRole([8]),
             .grantRole([8], to: [7]), .grantRange(RangePermission(.read, KeyRange([9])), to: [8]), .enable,
         ] { replica.changeV3Auth(command, client: Array("root@@".utf8)) { _ in } }
@@ -214,7 +233,9 @@ struct V3AuthorizerTests {
     @Test("A certificate identifies the user unless a token is sent")
     func certificateIdentifiesUserUnlessTokenIsSent() {
         let caller = Caller(address: Array("@".utf8), commonName: [7])
-        #expect(error(caller, [9]) == nil && error(caller, [8]) == .permissionDenied && caller.client == [7] + Array("@@".utf8))
+        #expect(
+            error(caller, [9]) == nil && error(caller, [8]) == .permissionDenied
+                && caller.client == [7] + Array("@@".utf8))
         #expect(error(Caller(address: [], commonName: [6]), [9]) == .permissionDenied)
         #expect(error(Caller(address: [], commonName: BuiltIn.root, token: [1]), [9]) == .tokenInvalid)
     }

@@ -29,7 +29,8 @@ struct VersionTests {
     @Test("A healthy member's /health has an empty reason only without the v2 API")
     func healthyReasonNeedsV2Off() throws {
         #expect(try server("3.7.1").send("GET", "/health").body == #"{"health":"true"}"#)
-        #expect(try server("3.7.1", isV2Enabled: false).send("GET", "/health").body == #"{"health":"true","reason":""}"#)
+        #expect(
+            try server("3.7.1", isV2Enabled: false).send("GET", "/health").body == #"{"health":"true","reason":""}"#)
     }
 
     @Test(

@@ -42,7 +42,8 @@ struct WebSocketTests {
         let server = try APIServer(configuration)
         let client = try RawClient(port: server.port)
         client.send(
-            "GET /v3/watch HTTP/1.1\r\nHost: x\r\nOrigin: \(origin)\r\nUpgrade: websocket\r\nSec-WebSocket-Key: a\r\n\r\n")
+            "GET /v3/watch HTTP/1.1\r\nHost: x\r\nOrigin: \(origin)\r\nUpgrade: websocket\r\nSec-WebSocket-Key: a\r\n\r\n"
+        )
         #expect(try client.receive(through: "\r\n\r\n").hasPrefix("HTTP/1.1 \(status) "))
         withExtendedLifetime(server) {}
     }
@@ -60,7 +61,9 @@ struct WebSocketTests {
         }
         let pong = try nextFrame(client)
         #expect(pong.opcode == 10 && pong.data == Array("still there?".utf8))
-        for id in 1...3 { #expect(String(decoding: try nextFrame(client).data, as: UTF8.self).contains(#""watch_id":"\#(id)""#)) }
+        for id in 1...3 {
+            #expect(String(decoding: try nextFrame(client).data, as: UTF8.self).contains(#""watch_id":"\#(id)""#))
+        }
         #expect(try server.eventuallyAtListener { $0.budget.usedBytes == 3 * KeyRange([0x61]).watchBytes })
         client.send(frame(8, ""))
         #expect(try nextFrame(client).opcode == 8)
@@ -107,7 +110,8 @@ struct WebSocketTests {
         let head = try client.receive(through: "\r\n\r\n")
         // The example of RFC 6455 §1.3.
         #expect(
-            head.hasPrefix("HTTP/1.1 101 ") && head.contains("Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n"), "\(head)")
+            head.hasPrefix("HTTP/1.1 101 ") && head.contains("Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n"),
+            "\(head)")
         for id in ["", #","watch_id":"7""#] {
             client.send(frame(1, #"{"create_request":{"key":"YQ=="\#(id)}}"#))
             #expect(try client.receive(through: "}}").contains(#""created":true"#))

@@ -14,10 +14,13 @@ struct BrowserObjectTests {
         for name in ["shop", "shop-2"] { try put("namespaces/" + name, "Namespace") }
     }
 
-    private func put(_ path: String, _ kind: String, _ fields: [String: Any] = [:], metadata: [String: String] = [:]) throws {
+    private func put(_ path: String, _ kind: String, _ fields: [String: Any] = [:], metadata: [String: String] = [:])
+        throws
+    {
         let identity = ["name": path.components(separatedBy: "/").last ?? "", "uid": path].merging(metadata) { $1 }
         let object = fields.merging(["apiVersion": "v1", "kind": kind, "metadata": identity]) { $1 }
-        _ = try client.put("/k/" + path, String(decoding: JSONSerialization.data(withJSONObject: object), as: UTF8.self))
+        _ = try client.put(
+            "/k/" + path, String(decoding: JSONSerialization.data(withJSONObject: object), as: UTF8.self))
     }
 
     private func delete(_ path: String) throws {
@@ -35,14 +38,17 @@ struct BrowserObjectTests {
     private func encoded(_ text: String) -> String { text.utf8.map { String(format: "%%%02X", $0) }.joined() }
 
     @Test func treeListsNamespacesKindsAndObjectsIncludingDeletedOnes() throws {
-        for path in ["pods/a/x", "pods/shop-2/x", "pods/shop/web", "pods/shop/old", "roles/shop-2/shop", "minions/shop"] {
+        for path in [
+            "pods/a/x", "pods/shop-2/x", "pods/shop/web", "pods/shop/old", "roles/shop-2/shop", "minions/shop",
+        ] {
             try put(path, "Thing")
         }
         for path in ["services/specs/shop/web", "example.com/databases/shop/db"] { try put(path, "Thing") }
         for path in ["pods/shop/old", "example.com/databases/shop/db", "namespaces/shop-2"] { try delete(path) }
         let view = try open()
         func rows(_ prefix: String) throws -> [String] {
-            let items = try #require(view.query("children?api=kubernetes&prefix=" + prefix)["items"] as? [[String: Any]])
+            let items = try #require(
+                view.query("children?api=kubernetes&prefix=" + prefix)["items"] as? [[String: Any]])
             return items.map { item in ["label", "status"].compactMap { item[$0] as? String }.joined(separator: " ") }
         }
         #expect(try rows("") == ["(no namespace)", "shop", "shop-2 deleted"])
@@ -63,12 +69,15 @@ struct BrowserObjectTests {
         #expect(try view.list("history?api=kubernetes", "kind") == ["changed", "added", "added", "added"])
         #expect(try view.list("history?api=kubernetes&heartbeats=shown", "kind").count == 8)
         #expect(try view.list("history?api=kubernetes&key=/k/leases/shop/l", "kind").count == 3)
-        let buckets = try #require(view.query("timeline?api=kubernetes&prefix=/k/*/shop/")["buckets"] as? [[String: Int]])
+        let buckets = try #require(
+            view.query("timeline?api=kubernetes&prefix=/k/*/shop/")["buckets"] as? [[String: Int]])
         #expect(buckets.compactMap { $0["written"] }.reduce(0, +) == 1)
     }
 
     @Test func secretDataIsSentOnlyWhenAskedFor() throws {
-        for value in ["aHVudGVyMQ==", "aHVudGVyMg=="] { try put("secrets/shop/db", "Secret", ["data": ["password": value]]) }
+        for value in ["aHVudGVyMQ==", "aHVudGVyMg=="] {
+            try put("secrets/shop/db", "Secret", ["data": ["password": value]])
+        }
         try delete("secrets/shop/db")
         let view = try open()
         for route in ["value?key=/k/secrets/shop/db", "history?", "deleted?", "since?at=\(try view.index("@4"))"] {
@@ -108,12 +117,16 @@ struct BrowserObjectTests {
         try delete("roles/shop/a")
         #expect(try view.list("accidents?", "title") == ["namespaces shop"])
         for path in ["roles/shop/b", "events/shop/e", "namespaces/shop"] { try delete(path) }
-        func accident() throws -> [String: Any] { try #require((view.query("accidents")["items"] as? [[String: Any]])?.first) }
+        func accident() throws -> [String: Any] {
+            try #require((view.query("accidents")["items"] as? [[String: Any]])?.first)
+        }
         let id = try #require(accident()["id"] as? Int)
         let offered = try #require(accident()["command"] as? String)
         #expect(try view.list("accidents?", "counts").map { $0.contains("2 roles") } == [true])
         #expect(
-            try view.list("accident?api=kubernetes&id=\(id)", "label") == ["namespaces shop", "roles shop/a", "roles shop/b"])
+            try view.list("accident?api=kubernetes&id=\(id)", "label") == [
+                "namespaces shop", "roles shop/a", "roles shop/b",
+            ])
         let words = offered.components(separatedBy: " ")
         let endpoint = ["--endpoints", "127.0.0.1:\(server.port)"]
         let listed = try Run(Program.client, ["kube", "deleted", "--etcd-prefix", "/k"] + endpoint).text
@@ -149,12 +162,15 @@ struct BrowserObjectTests {
         try put("roles/shop/<img src=x>\u{202e}", "Role")
         try delete("roles/shop/<img src=x>\u{202e}")
         let page = try open().document("")
-        for text in [#"role="alert" hidden"#, #">roles shop/&lt;img src=x&gt;\u{202e}<"#, ">etclitectl kube undelete --since "] {
+        for text in [
+            #"role="alert" hidden"#, #">roles shop/&lt;img src=x&gt;\u{202e}<"#, ">etclitectl kube undelete --since ",
+        ] {
             #expect(page.contains(text), "\(text) is not in \(page)")
         }
     }
 
-    @Test(arguments: ["sh", "zsh", "fish"]) func commandFromBackupRestoresHostileNamesThroughShell(shell: String) throws {
+    @Test(arguments: ["sh", "zsh", "fish"]) func commandFromBackupRestoresHostileNamesThroughShell(shell: String) throws
+    {
         try Program.skipUnlessInstalled(shell)
         let paths = ["a'; $(exit) `exit` \"b", "--yes", "\\';exit;#", "a\nexit", "=ls"].map { "roles/shop/" + $0 }
         for path in paths { try put(path, "Role") }

@@ -12,8 +12,11 @@ struct BrowserViewTests {
         testDir = try TestDirectory()
         server = try Server(testDir("data"))
         client = V3JSONClient(port: server.port)
-        for (key, value) in [("/app/a", "one"), ("/app/a", "two"), ("/app/it's/b", "three")] { _ = try client.put(key, value) }
-        _ = try client.call("kv/deleterange", ["key": V3JSONClient.base64("/app/"), "range_end": V3JSONClient.base64("/app0")])
+        for (key, value) in [("/app/a", "one"), ("/app/a", "two"), ("/app/it's/b", "three")] {
+            _ = try client.put(key, value)
+        }
+        _ = try client.call(
+            "kv/deleterange", ["key": V3JSONClient.base64("/app/"), "range_end": V3JSONClient.base64("/app0")])
     }
 
     @Test(.enabled(if: Program.isInstalled("curl"), "needs curl"))
@@ -30,7 +33,8 @@ struct BrowserViewTests {
             }
             let address = "http://127.0.0.1:\(view.port)/\(view.token)/\(path)"
             #expect(
-                try Run("curl", ["-si", "--noproxy", "*", "-H", "Host: evil.example", address]).text.hasPrefix("HTTP/1.1 403"))
+                try Run("curl", ["-si", "--noproxy", "*", "-H", "Host: evil.example", address]).text.hasPrefix(
+                    "HTTP/1.1 403"))
         }
         #expect(try HTTPClient(port: view.port).request("DELETE", "/\(view.token)/api/value").status == 405)
         #expect(try view.request("api/moment?at=\(UInt64.max)").text.contains("beyond the retained history"))
@@ -45,8 +49,12 @@ struct BrowserViewTests {
         #expect(try view.list("children?prefix=/app/&at=\(before)", "label") == ["a", "it's/"])
         #expect(try view.list("search?text=%27s&at=\(before)", "label") == ["/app/it's/b"])
         #expect(try view.query("value?key=/app/a&at=\(view.index("@2"))")["text"] as? String == "one")
-        #expect(try view.list("history?key=/app/a", "summary") == [#""two" -> (none)"#, #""one" -> "two""#, #"(none) -> "one""#])
-        #expect(try view.list("deleted?prefix=&at=\(before)", "summary") == [#""two" -> (none)"#, #""three" -> (none)"#])
+        #expect(
+            try view.list("history?key=/app/a", "summary") == [
+                #""two" -> (none)"#, #""one" -> "two""#, #"(none) -> "one""#,
+            ])
+        #expect(
+            try view.list("deleted?prefix=&at=\(before)", "summary") == [#""two" -> (none)"#, #""three" -> (none)"#])
         #expect(try view.list("since?prefix=&at=\(before)", "label") == ["deleted", "deleted"])
         #expect(try view.query("seek?step=earlier&key=/app/a")["index"] as? Int == last - 1)
         #expect((try view.query("space?at=\(before)")["total"] as? String)?.hasSuffix("25 B.") == true)
@@ -87,7 +95,9 @@ struct BrowserViewTests {
     @Test func pagesListEachKeyAndChangeOnce() throws {
         let names = (100..<340).map(String.init)
         for part in [names[..<120], names[120...]] {
-            let puts = part.map { ["request_put": ["key": V3JSONClient.base64("/n/\($0)/k"), "value": V3JSONClient.base64($0)]] }
+            let puts = part.map {
+                ["request_put": ["key": V3JSONClient.base64("/n/\($0)/k"), "value": V3JSONClient.base64($0)]]
+            }
             _ = try #require(try client.call("kv/txn", ["success": puts]))
         }
         let view = try BrowserView(testDir("data"), in: testDir)
@@ -104,7 +114,8 @@ struct BrowserViewTests {
                 try client.call("kv/txn", ["success": part.map { ["request_put": ["key": V3JSONClient.base64($0)]] }]))
         }
         for (start, end) in [("/n/290", "/n/330"), ("/n/110", "/n/200")] {
-            _ = try client.call("kv/deleterange", ["key": V3JSONClient.base64(start), "range_end": V3JSONClient.base64(end)])
+            _ = try client.call(
+                "kv/deleterange", ["key": V3JSONClient.base64(start), "range_end": V3JSONClient.base64(end)])
         }
         _ = try client.put("/n/150", "again")
         let view = try BrowserView(testDir("data"), in: testDir)
@@ -147,6 +158,8 @@ struct BrowserViewTests {
         for text in shown { #expect(page.contains(text), "\(text) is not in \(page)") }
         // Some versions of Chromium leave `<` in an attribute as it is.
         let outsideTitles = page.replacing(/title="[^"]*"/, with: "")
-        for text in ["<img", "<svg", "<script>", "\u{202e}", ">later<"] { #expect(!outsideTitles.contains(text), "\(text)") }
+        for text in ["<img", "<svg", "<script>", "\u{202e}", ">later<"] {
+            #expect(!outsideTitles.contains(text), "\(text)")
+        }
     }
 }

@@ -36,19 +36,22 @@ struct CompletionTests {
         let client = try Self.script(Program.client, for: "bash", in: testDir)
         let server = try Self.script(Program.server, for: "bash", in: testDir)
         for (words, expected) in [
-            (["etclitectl", "mem"], ["member"]), (["etclitectl", "member", ""], ["add", "list", "promote", "remove", "update"]),
+            (["etclitectl", "mem"], ["member"]),
+            (["etclitectl", "member", ""], ["add", "list", "promote", "remove", "update"]),
             (["etcdctl", "--output", "e"], ["extended"]), (["etcdctl", "-w", "j"], ["json"]),
             (["etcdctl", "lease", "g"], ["grant"]), (["etcdctl", "-o", "j"], ["json"]),
             (["etcdctl", "--endpoints", "http://x", "set", "--swap"], ["--swap-with-index", "--swap-with-value"]),
             // A flag's value must not be mistaken for a command.
             (["etcdctl", "--endpoints", "member", "ro"], ["role"]), (["etcdctl", "completion", "f"], ["fish"]),
             (["etcdctl", "--endpoints", ""], []),
-            (["etclitectl", "kube", "get", "--so"], ["--source"]), (["etclitectl", "kube", "get", "-o", "y"], ["yaml"]),
+            (["etclitectl", "kube", "get", "--so"], ["--source"]),
+            (["etclitectl", "kube", "get", "-o", "y"], ["yaml"]),
         ] { #expect(try Self.completions(words, "_etclitectl", client) == expected, "\(words)") }
         for (words, expected) in [
             (["etcd", "--initial-cluster-s"], ["--initial-cluster-state"]),
             (["etcd", "--initial-cluster-state", ""], ["existing", "new"]),
-            (["etclite", "--force-new-cluster", "--listen-m"], ["--listen-metrics-urls"]), (["etclite", "comp"], ["completion"]),
+            (["etclite", "--force-new-cluster", "--listen-m"], ["--listen-metrics-urls"]),
+            (["etclite", "comp"], ["completion"]),
         ] { #expect(try Self.completions(words, "_etclite", server) == expected, "\(words)") }
         let files = try Self.completions(["etcd", "--config-file", testDir.path + "/etclitectl"], "_etclite", server)
         #expect(files == [client])
@@ -73,14 +76,17 @@ struct CompletionTests {
         for word in ["add", "list", "remove", "update", "json"] { #expect(run.text.contains(word), "\(run.text)") }
     }
 
-    @Test("Each manual page documents flags and commands, and man renders it without warnings", arguments: programs.map(\.0))
+    @Test(
+        "Each manual page documents flags and commands, and man renders it without warnings",
+        arguments: programs.map(\.0))
     func manualPageListsFlagsAndRendersWithoutWarnings(name: String) throws {
         let testDir = try TestDirectory()
         let program = try #require(Self.programs.first { $0.0 == name }).1
         let path = try Self.script(program, for: "man", in: testDir)
         let text = String(decoding: try Files.read(path), as: UTF8.self)
         let words = [
-            "etclite": ["initial\\-cluster\\-state", "NOTIFY_SOCKET"], "etclitectl": ["member add", "swap\\-with\\-value"],
+            "etclite": ["initial\\-cluster\\-state", "NOTIFY_SOCKET"],
+            "etclitectl": ["member add", "swap\\-with\\-value"],
             "etcliteutl": ["\\-\\-bump\\-revision"],
         ]
         for word in words[name] ?? [] { #expect(text.contains(word), "\(word)") }
@@ -102,7 +108,9 @@ struct CompletionTests {
                 #expect(one.termination == other.termination)
                 // The client's help shows the name that it was invoked with, and only under its own name its release.
                 let expected = other.text.replacing(/etclite version: .*\n| \(etclite \d.*\)/, with: "")
-                #expect(one.text.replacing("etcdctl", with: "etclitectl") == expected.replacing("etcdctl", with: "etclitectl"))
+                #expect(
+                    one.text.replacing("etcdctl", with: "etclitectl")
+                        == expected.replacing("etcdctl", with: "etclitectl"))
             }
         }
         let port = try Ports.free()
@@ -112,7 +120,8 @@ struct CompletionTests {
         let server = try Child(
             testDir("etcd"),
             [
-                "--data-dir", testDir("data"), "--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls",
+                "--data-dir", testDir("data"), "--listen-client-urls", url, "--advertise-client-urls", url,
+                "--listen-peer-urls",
                 peerURL,
                 "--initial-advertise-peer-urls", peerURL, "--initial-cluster", "default=\(peerURL)",
             ], output: testDir("log"))

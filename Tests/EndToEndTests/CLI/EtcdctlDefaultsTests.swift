@@ -15,7 +15,8 @@ struct EtcdctlDefaultsTests {
     @Test func endpointWithoutAHostIsThisMachine() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
-        let run = try Run(Program.client, ["--endpoints", ":\(server.port)", "--command-timeout", "60s", "put", "k", "v"])
+        let run = try Run(
+            Program.client, ["--endpoints", ":\(server.port)", "--command-timeout", "60s", "put", "k", "v"])
         #expect(run.text == "OK\n")
         try server.stop()
     }
@@ -26,7 +27,8 @@ struct EtcdctlDefaultsTests {
         #expect(try ctl(server, "--timeout 60s --total-timeout 60s set /k two").text == "two\n")
         for line in ["get /k", "get /k Hello", "get k --print-value-only"] {
             let run = try ctl(server, line)
-            #expect(run.succeeded && run.text.hasPrefix("note: ") && run.text.hasSuffix("\ntwo\n"), "\(line): \(run.text)")
+            #expect(
+                run.succeeded && run.text.hasPrefix("note: ") && run.text.hasSuffix("\ntwo\n"), "\(line): \(run.text)")
         }
         for line in ["get /other", "get /", "get /k --prefix", "get /k --rev 1"] {
             let run = try ctl(server, line)
@@ -46,7 +48,8 @@ struct EtcdctlDefaultsTests {
         }
         #expect(try ctl(server, "put k v").text.contains("user name is empty"))
         for user in ["", "--user bob:pw"] { #expect(try !ctl(server, user + " get /secret").text.contains("two")) }
-        let response = try V3JSONClient(port: server.port).call("auth/authenticate", ["name": "root", "password": "pw"])
+        let response = try V3JSONClient(port: server.port).call(
+            "auth/authenticate", ["name": "root", "password": "pw"])
         let token = try #require(response?["token"] as? String)
         #expect(try ctl(server, "put k v --auth-jwt-token \(token)").text == "OK\n")
     }
@@ -56,7 +59,8 @@ struct EtcdctlDefaultsTests {
         let server = try Server(testDir("data"))
         for key in ["a", "b", "c", "a"] { #expect(try ctl(server, "put \(key) v --max-request-bytes 100").succeeded) }
         for (filter, keys) in [
-            ("--min-mod-rev 4", "ac"), ("--max-mod-rev 3", "b"), ("--min-create-rev 3", "bc"), ("--max-create-rev 2", "a"),
+            ("--min-mod-rev 4", "ac"), ("--max-mod-rev 3", "b"), ("--min-create-rev 3", "bc"),
+            ("--max-create-rev 2", "a"),
         ] {
             #expect(try ctl(server, "get a z --keys-only --stream " + filter).text.filter(\.isLetter) == keys)
         }
@@ -67,7 +71,8 @@ struct EtcdctlDefaultsTests {
             let environment = ["ETCDCTL_ETCD_VERSION": release]
             let columns = try ctl(server, "endpoint status", environment).text.components(separatedBy: ", ")
             #expect(columns.count == count && columns.firstIndex(of: "true") == isLeader, "\(columns)")
-            #expect(try ctl(server, "version", environment).text.contains("\nAPI version: \(release)\netclite version: "))
+            #expect(
+                try ctl(server, "version", environment).text.contains("\nAPI version: \(release)\netclite version: "))
         }
     }
 
@@ -79,7 +84,8 @@ struct EtcdctlDefaultsTests {
         let member = try EncryptedMember("m", in: testDir, program: "etcd")
         try member.trust(authority)
         try member.certify(by: authority)
-        member.flags = member.tlsFlags(requiresCertificate: false) + member.tlsFlags("peer-") + ["--enable-grpc-gateway=false"]
+        member.flags =
+            member.tlsFlags(requiresCertificate: false) + member.tlsFlags("peer-") + ["--enable-grpc-gateway=false"]
         try member.start()
         let flags = ["--endpoints", member.url, "--cacert", member.certificates + "/ca.pem", "--command-timeout=60s"]
         let run = try Run(Program.client, flags + ["put", "k", "v"])
@@ -90,7 +96,8 @@ struct EtcdctlDefaultsTests {
     @Test func aPortWithoutGRPCIsReportedButServesV2Keys() throws {
         let testDir = try TestDirectory()
         let port = try Ports.free()
-        let server = try Server(spawning: testDir("data"), flags: ["--listen-client-http-urls=http://127.0.0.1:\(port)"])
+        let server = try Server(
+            spawning: testDir("data"), flags: ["--listen-client-http-urls=http://127.0.0.1:\(port)"])
         try #require(eventually(within: Server.startSeconds) { server.log.contains("ready to serve client requests") })
         _ = try HTTPClient(port: port).put("/k", "two")
         let flags = ["--endpoints=127.0.0.1:\(port)", "--command-timeout=30s"]
@@ -106,16 +113,20 @@ struct EtcdctlDefaultsTests {
         let value = String(repeating: "v", count: 100_000)
         #expect(try ctl(server, "put k \(value)").text == "OK\n")
         #expect(try ctl(server, "get k").text == "k\n\(value)\n")
-        #expect(try ctl(server, "get k --rev 9").text == "Error: etcdserver: mvcc: required revision is a future revision\n")
+        #expect(
+            try ctl(server, "get k --rev 9").text == "Error: etcdserver: mvcc: required revision is a future revision\n"
+        )
         let watch = try Child(
-            Program.client, ["--endpoints", "127.0.0.1:\(server.port)", "watch", "w", "--rev", "1"], output: testDir("w"))
+            Program.client, ["--endpoints", "127.0.0.1:\(server.port)", "watch", "w", "--rev", "1"],
+            output: testDir("w"))
         for value in ["1", "2"] {
             #expect(try ctl(server, "put w \(value)").succeeded)
             #expect(eventually(within: 60) { watch.text.hasSuffix("PUT\nw\n\(value)\n") }, "\(watch.text)")
         }
         watch.kill()
         for line in [
-            "compaction 2", "lock l true", "lease list", "member list", "endpoint health", "endpoint hashkv", "role add r",
+            "compaction 2", "lock l true", "lease list", "member list", "endpoint health", "endpoint hashkv",
+            "role add r",
             "snapshot save \(testDir("saved.db"))", "user add root:pw", "user grant-role root root", "auth enable",
             "--user root:pw del k",
         ] {

@@ -5,11 +5,13 @@ import Testing
 
 private let hasEtcd34 =
     ["bash", "etcdctl", "etcd"].allSatisfy(Program.isInstalled) && Program.isEtcd34("etcd")
-    && ((try? Run("etcdctl", ["version"], environment: ["ETCDCTL_API": "3"]))?.text.contains("etcdctl version: 3.4.") ?? false)
+    && ((try? Run("etcdctl", ["version"], environment: ["ETCDCTL_API": "3"]))?.text.contains("etcdctl version: 3.4.")
+        ?? false)
 
-/// Runs `Clients/etcdctl-v3.txt` with etcdctl and etclitectl against servers with identical histories, and separately tests the
-/// etcdctl commands that cannot be compared that way.
-@Suite("The v3 command-line client", .blocking, .enabled(if: hasEtcd34, "needs bash, and etcd-client and etcd-server 3.4"))
+/// Runs `Clients/etcdctl-v3.txt` with etcdctl and etclitectl against servers with identical histories, and separately
+/// tests the etcdctl commands that cannot be compared that way.
+@Suite(
+    "The v3 command-line client", .blocking, .enabled(if: hasEtcd34, "needs bash, and etcd-client and etcd-server 3.4"))
 struct EtcdctlV3Tests {
     /// Defines `ctl` for the script lines. `timeout` is wrapped because the real one cannot run shell functions.
     private static let prelude = """
@@ -26,7 +28,8 @@ struct EtcdctlV3Tests {
 
     /// Marks the lines of help and of the `fields` format that etcdctl 3.4 lacks.
     private static let additions = [
-        "--auth-jwt-token=", "--etcd-version=", "--max-recv-bytes=", "--max-request-bytes=", "--range[", "\"StorageVersion\"",
+        "--auth-jwt-token=", "--etcd-version=", "--max-recv-bytes=", "--max-request-bytes=", "--range[",
+        "\"StorageVersion\"",
     ]
 
     private static func lines() throws -> [String] {
@@ -42,7 +45,8 @@ struct EtcdctlV3Tests {
         let port: UInt16
         let server: Child
 
-        /// - Parameter advertised: The client and peer URLs that all servers advertise, so that IDs and member lists match.
+        /// - Parameter advertised: The client and peer URLs that all servers advertise, so that IDs and member lists
+        ///   match.
         init(client: String, server program: String, _ directory: String, advertised: [String]) throws {
             self.client = client
             port = try Ports.free()
@@ -50,12 +54,15 @@ struct EtcdctlV3Tests {
             server = try Child(
                 program,
                 [
-                    "--name", "m", "--data-dir", directory, "--listen-client-urls", url, "--advertise-client-urls", advertised[0],
-                    "--listen-peer-urls", "http://127.0.0.1:\(try Ports.free())", "--initial-advertise-peer-urls", advertised[1],
+                    "--name", "m", "--data-dir", directory, "--listen-client-urls", url, "--advertise-client-urls",
+                    advertised[0],
+                    "--listen-peer-urls", "http://127.0.0.1:\(try Ports.free())", "--initial-advertise-peer-urls",
+                    advertised[1],
                     "--initial-cluster", "m=\(advertised[1])", "--bcrypt-cost", "4",
                 ], output: directory + ".log")
             let isReady = eventually(within: Server.startSeconds) {
-                (try? Run(Program.client, ["--endpoints", url, "endpoint", "health"], environment: ["ETCDCTL_API": "3"]))?
+                (try? Run(
+                    Program.client, ["--endpoints", url, "endpoint", "health"], environment: ["ETCDCTL_API": "3"]))?
                     .succeeded ?? false
             }
             guard isReady else { throw Failure("\(program) did not start: \(server.text)") }
@@ -85,7 +92,8 @@ struct EtcdctlV3Tests {
         let advertised = ["http://127.0.0.1:\(try Ports.free())", "http://127.0.0.1:\(try Ports.free())"]
         // The first pair is the reference.
         var programs = [("etcdctl", "etcd"), ("etcdctl", Program.server), (testDir("etcdctl"), Program.server)]
-        // If both servers answer etcdctl alike, and both clients print the same on etclite, this pair can show little more.
+        // If both servers answer etcdctl alike, and both clients print the same on etclite, this pair can show little
+        // more.
         if Soak.isEnabled { programs.append((testDir("etcdctl"), "etcd")) }
         let pairs = try programs.enumerated().map { number, names in
             try ClientServerPair(client: names.0, server: names.1, testDir("data\(number)"), advertised: advertised)

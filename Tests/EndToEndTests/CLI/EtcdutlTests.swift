@@ -73,11 +73,14 @@ struct EtcdutlTests {
         let etcd = try Child(
             "etcd",
             [
-                "--data-dir", testDir("etcd"), "--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls",
+                "--data-dir", testDir("etcd"), "--listen-client-urls", url, "--advertise-client-urls", url,
+                "--listen-peer-urls",
                 peer,
                 "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=\(peer)",
             ], output: testDir("etcd.log"))
-        for line in ["put a 1", "put b 2", "put c 3", "compaction 3 --physical", "del b", "put a 3"] { try ctl(line, port: port) }
+        for line in ["put a 1", "put b 2", "put c 3", "compaction 3 --physical", "del b", "put a 3"] {
+            try ctl(line, port: port)
+        }
         let live = try Run("etcdctl", ["--endpoints", url, "--command-timeout=60s", "endpoint", "hashkv"]).text
         etcd.send(SIGTERM)
         try #require(etcd.wait(seconds: 60) != nil)
@@ -118,7 +121,8 @@ struct EtcdutlTests {
             for target in [volume, testDir("missing\(number)/parents/data")] {
                 let run = try Run(Program.offlineTool, command + [target])
                 #expect(
-                    run.succeeded && Files.names(target).filter { $0 != "lost+found" } == ["member"], "\(command): \(run.text)")
+                    run.succeeded && Files.names(target).filter { $0 != "lost+found" } == ["member"],
+                    "\(command): \(run.text)")
             }
             stat(volume, &after)
             #expect(before.st_ino == after.st_ino && before.st_mode == after.st_mode)
@@ -134,11 +138,14 @@ struct EtcdutlTests {
         try makeDirectory("volume")
         for failpoint in ["restore.copied", "restore.before-rename"] {
             let killed = try utl(
-                "snapshot", "restore", snapshot, "--data-dir", testDir("volume"), environment: ["ETCLITE_FAILPOINT": failpoint])
+                "snapshot", "restore", snapshot, "--data-dir", testDir("volume"),
+                environment: ["ETCLITE_FAILPOINT": failpoint])
             #expect(killed.termination == .signal(SIGKILL) && Files.names(testDir("volume")) == ["member.partial"])
         }
         let early = try Server(spawning: testDir("volume"))
-        #expect(early.child.wait(seconds: 60) == .exit(1) && early.child.text.contains("was interrupted"), "\(early.child.text)")
+        #expect(
+            early.child.wait(seconds: 60) == .exit(1) && early.child.text.contains("was interrupted"),
+            "\(early.child.text)")
         #expect(try utl("snapshot", "restore", snapshot, "--data-dir", testDir("volume")).succeeded)
         #expect(Files.names(testDir("volume")) == ["member"])
         try expectRestored("volume")

@@ -13,20 +13,24 @@ struct OfflineCommitTests {
         try cluster.start()
         let leader = try cluster.leader()
         try leader.client().put("/k", "committed")
-        #expect(try eventually(within: 30) { try Program.etcliteutl("get", leader.directory, "/k").text == "committed\n" })
+        #expect(
+            try eventually(within: 30) { try Program.etcliteutl("get", leader.directory, "/k").text == "committed\n" })
         try leader.stop()
         for member in cluster.members { member.kill() }
         try appendUncommittedWrite(to: leader.directory)
 
         let get = try Program.etcliteutl("get", leader.directory, "/k")
         #expect(get.text.hasSuffix("\ncommitted\n") && get.text.contains("not known to be committed"), "\(get.text)")
-        let backup = try Run(Program.client, ["backup", "--data-dir", leader.directory, "--backup-dir", testDir("backup")])
+        let backup = try Run(
+            Program.client, ["backup", "--data-dir", leader.directory, "--backup-dir", testDir("backup")])
         #expect(backup.succeeded && backup.text.contains("not known to be committed"), "\(backup.text)")
         #expect(try Program.etcliteutl("get", testDir("backup"), "/k").text == "committed\n")
 
         leader.flags.append("--force-new-cluster")
         try leader.start()
-        #expect(eventually { leader.log.contains("--force-new-cluster treats the whole log as committed") }, "\(leader.log)")
+        #expect(
+            eventually { leader.log.contains("--force-new-cluster treats the whole log as committed") }, "\(leader.log)"
+        )
         #expect(try leader.client().get("/k", "quorum=true").decodeBody().node?.value == "uncommitted")
     }
 
@@ -67,7 +71,8 @@ struct OfflineCommitTests {
         command.value = Array("uncommitted".utf8)
         let log = try LogStore(DataDirectory(path: directory).log)
         let payload = CommandCodec.encode(command, time: 0, client: [], request: 0)
-        try log.write(nil, [LogEntry(index: log.tail.position.index.next, term: log.tail.position.term, payload: payload)])
+        try log.write(
+            nil, [LogEntry(index: log.tail.position.index.next, term: log.tail.position.term, payload: payload)])
         try log.close()
     }
 
@@ -92,11 +97,14 @@ struct OfflineCommitTests {
         let one = try Program.etcliteutl("restore", leader.directory, "--data-dir", testDir("one"), "--single-member")
         #expect(one.succeeded, "\(one.text)")
         let words = [
-            "snapshot", "restore", leader.directory, "--data-dir", testDir("of-two"), "--name", "a", "--initial-cluster", all,
+            "snapshot", "restore", leader.directory, "--data-dir", testDir("of-two"), "--name", "a",
+            "--initial-cluster", all,
             "--initial-advertise-peer-urls", members[0].peerURL,
         ]
         let ofTwo = try Run(Program.client, words, environment: ["ETCDCTL_API": "3"])
         #expect(ofTwo.succeeded, "\(ofTwo.text)")
-        for name in ["one", "of-two"] { #expect(try Program.etcliteutl("get", testDir(name), "/k").text == "committed\n") }
+        for name in ["one", "of-two"] {
+            #expect(try Program.etcliteutl("get", testDir(name), "/k").text == "committed\n")
+        }
     }
 }

@@ -17,7 +17,9 @@ struct OfflineHistoryTests {
 
     private func failure(_ arguments: String...) throws -> String {
         let run = try Run(Program.offlineTool, arguments)
-        guard run.termination == .exit(1) else { throw Failure("etcliteutl \(arguments): \(run.termination) \(run.text)") }
+        guard run.termination == .exit(1) else {
+            throw Failure("etcliteutl \(arguments): \(run.termination) \(run.text)")
+        }
         return run.text
     }
 
@@ -38,7 +40,8 @@ struct OfflineHistoryTests {
         let binary = [0, 255, 10, 13, 27, 0] as [UInt8]
         let server = try Server(data)
         let client = V3JSONClient(port: server.port)
-        _ = try client.call("kv/put", ["key": V3JSONClient.base64("/app/binary"), "value": Data(binary).base64EncodedString()])
+        _ = try client.call(
+            "kv/put", ["key": V3JSONClient.base64("/app/binary"), "value": Data(binary).base64EncodedString()])
         _ = try client.put("/app/json", #"{"a":1}"#)
         let before = "@\(try #require(try client.put("/app/json", #"{"a":2}"#)))"
         _ = try client.call("kv/compaction", ["revision": "\(try deleteRange("/app/", with: client))"])
@@ -50,7 +53,8 @@ struct OfflineHistoryTests {
             #expect(try output("get", data, "/app/json", "--v3", "--at", before) == "{\n  \"a\": 2\n}\n")
             #expect(try output("get", data, "/app/json", "--v3", "--at", before, "--raw") == #"{"a":2}"#)
             #expect(
-                try output("ls", data, "--v3", "--at", before, "-l") == "/app/binary  X'00FF0A0D1B00'\n/app/json  {\"a\":2}\n")
+                try output("ls", data, "--v3", "--at", before, "-l")
+                    == "/app/binary  X'00FF0A0D1B00'\n/app/json  {\"a\":2}\n")
             let raw = try Child(
                 Program.offlineTool, ["get", data, "/app/binary", "--v3", "--at", before, "--raw"],
                 output: testDir("raw\(isKilled)"))
@@ -67,7 +71,8 @@ struct OfflineHistoryTests {
             let usage = try objects(output("du", data, "--at", before, "--json"))
             #expect(usage.first?["keys"] as? Int == 2 && usage.first?["bytes"] as? Int == 33)
             #expect(try failure("get", data, "/other", "--v3", "--at", "99999").contains("beyond the retained history"))
-            #expect(try failure("diff", data, "/", "--from", "now", "--to", before).contains("--from is later than --to"))
+            #expect(
+                try failure("diff", data, "/", "--from", "now", "--to", before).contains("--from is later than --to"))
             #expect(try output("history", data, "/other", "--v2").contains("use --v3"))
         }
         #expect(try Program.etcliteutl("get", data, "/k", "--at", "yesterday").termination == .exit(2))
@@ -92,7 +97,9 @@ struct OfflineHistoryTests {
         #expect(try failure("get", backup, "k", "--v3", "--at", "@3").contains("beyond the retained history"))
         #expect(try failure("history", backup, "k").contains("has no history"))
         #expect(try failure("diff", backup, "--from", "@3").contains("has no history"))
-        #expect(try failure("get", backup, "/old/child", "--at", "@\(beforeRemoval)").contains("beyond the retained history"))
+        #expect(
+            try failure("get", backup, "/old/child", "--at", "@\(beforeRemoval)").contains(
+                "beyond the retained history"))
         #expect(try output("get", data, "/old/child", "--at", "@\(beforeRemoval)") == "gone\n")
     }
 
@@ -105,7 +112,8 @@ struct OfflineHistoryTests {
             var new: String?
             let isArchived = try eventually {
                 new = Files.names(archive).first { !timelines.contains($0) }
-                return try Program.etcliteutl("get", archive, "k", "--v3", "--timeline", new ?? "none").text == "later\n"
+                return try Program.etcliteutl("get", archive, "k", "--v3", "--timeline", new ?? "none").text
+                    == "later\n"
             }
             try #require(isArchived)
             timelines.append(try #require(new))
@@ -168,7 +176,8 @@ struct OfflineHistoryTests {
             // Each listing starts a program. Every second one still reaches all members and all rounds.
             guard Soak.isEnabled || number % 2 == 1 else { continue }
             let directory = cluster.members[number % 3].directory
-            let listed = try objects(output("ls", directory, snapshot.api, "-r", "--json", "--at", "@\(snapshot.revision)"))
+            let listed = try objects(
+                output("ls", directory, snapshot.api, "-r", "--json", "--at", "@\(snapshot.revision)"))
             let values = listed.compactMap { object in
                 (object["value"] as? String).map { (object["key"] as? String ?? "", $0) }
             }
@@ -176,7 +185,8 @@ struct OfflineHistoryTests {
         }
     }
 
-    private func write(to member: LocalCluster.Member, after snapshots: [Snapshot], _ random: inout SeededGenerator) throws
+    private func write(to member: LocalCluster.Member, after snapshots: [Snapshot], _ random: inout SeededGenerator)
+        throws
         -> Snapshot
     {
         let api = random.pick(["--v2", "--v3"])

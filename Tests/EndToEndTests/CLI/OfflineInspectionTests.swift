@@ -45,7 +45,9 @@ struct OfflineInspectionTests {
             "/k/a": ["txn /k/a => put /k/a new", "txn /k/a => failed: comparison", "delete /k => delete /k/a"],
             "/leased": ["put /leased x", "revoke 000000000000001a => revoke /leased"],
         ]
-        for (key, entries) in expected { #expect(try operations(directory, key: key) == entries, sourceLocation: sourceLocation) }
+        for (key, entries) in expected {
+            #expect(try operations(directory, key: key) == entries, sourceLocation: sourceLocation)
+        }
     }
 
     @Test func logListsOutcomesBeyondLogCompactionAndInTheArchive() throws {
@@ -67,14 +69,17 @@ struct OfflineInspectionTests {
         let entries = try lines("log", server.directory, "--json").map(json)
         #expect(entries.map { $0["index"] as? Int } == Array(1...entries.count))
         #expect(
-            entries.filter { $0["failed"] as? Bool == true }.map { $0["outcome"] as? String } == ["rejected", "comparisonFailed"])
+            entries.filter { $0["failed"] as? Bool == true }.map { $0["outcome"] as? String } == [
+                "rejected", "comparisonFailed",
+            ])
         #expect(entries.first { $0["operation"] as? String == "addUser" }?["value"] as? String == "password (hidden)")
 
         let status = try json(lines("status", server.directory, "--json")[0])
         let archived = try json(lines("status", testDir("archive"), "--json")[0])["timelines"] as? [[String: Any]]
         #expect(archived?.map { $0["timeline"] as? String } == [try #require(status["timeline"] as? String)])
         for source in [server.directory, testDir("archive")] {
-            #expect(try lines("status", source).contains { $0.hasPrefix("history window:") && $0.contains(" index 0 ") })
+            #expect(
+                try lines("status", source).contains { $0.hasPrefix("history window:") && $0.contains(" index 0 ") })
         }
     }
 
@@ -95,7 +100,8 @@ struct OfflineInspectionTests {
         try server.stop()
         #expect(try lines("check", server.directory).contains { $0.contains(/history: +[1-9]/) })
         let history = server.directory + "/member/history/"
-        let segment = history + (try #require(Files.names(history).first { $0.hasPrefix("log-") && $0.hasSuffix(".db") }))
+        let segment =
+            history + (try #require(Files.names(history).first { $0.hasPrefix("log-") && $0.hasSuffix(".db") }))
         let offset = try #require(Data(try Files.read(segment)).range(of: Data("/leased".utf8))).lowerBound
         try Files.overwrite(segment, at: offset, [0])
         let check = try Program.etcliteutl("check", server.directory)
@@ -126,7 +132,8 @@ struct OfflineInspectionTests {
             #expect(run.succeeded == (report["best"] is String))
             let directories = report["directories"] as? [[String: Any]] ?? []
             return (
-                report["best"] as? String, directories.map { $0["excluded"] as? String }, report["commands"] as? [String] ?? []
+                report["best"] as? String, directories.map { $0["excluded"] as? String },
+                report["commands"] as? [String] ?? []
             )
         }
         let all = try compare(behind.directory, foreign.directory, testDir("missing"), leader.directory)
@@ -135,7 +142,8 @@ struct OfflineInspectionTests {
         #expect(try compare(foreign.directory, leader.directory).best == nil)
         // A restored directory has no timeline yet, which must not make another cluster's directory the best.
         try #require(try Program.etcliteutl("backup", foreign.directory, testDir("backup.db")).succeeded)
-        try #require(try Program.etcliteutl("restore", testDir("backup.db"), "--data-dir", testDir("restored")).succeeded)
+        try #require(
+            try Program.etcliteutl("restore", testDir("backup.db"), "--data-dir", testDir("restored")).succeeded)
         #expect(try compare(foreign.directory, testDir("restored")).best == nil)
 
         try Files.write([], to: other.directory + "/member/diverged")
@@ -145,7 +153,9 @@ struct OfflineInspectionTests {
         }
         let poor = try compare(other.directory, testDir("corrupt"), behind.directory)
         #expect(poor.best == behind.directory && poor.excluded == ["diverged", "corrupt", nil])
-        #expect(poor.commands.first?.hasPrefix("etcliteutl replay \(testDir("corrupt")) --into") == true, "\(poor.commands)")
+        #expect(
+            poor.commands.first?.hasPrefix("etcliteutl replay \(testDir("corrupt")) --into") == true, "\(poor.commands)"
+        )
 
         let commands = try compare(other.directory, leader.directory).commands
         try #require(commands.count == 3 && commands[1].contains("member add"), "\(commands)")

@@ -27,7 +27,10 @@ struct PackageTests {
         #expect(Files.names(plain + "/bin") == ["etclite", "etclitectl", "etcliteutl"])
         #expect(try FileManager.default.destinationOfSymbolicLink(atPath: plain + "/bin/etcliteutl") == "etclite")
         #expect(Files.names(named + "/bin") == ["etcd", "etcdctl", "etcdutl", "etclite", "etclitectl", "etcliteutl"])
-        #expect(Files.names(named + "/share/man/man1") == ["etcdctl.1.gz", "etcdutl.1.gz", "etclitectl.1.gz", "etcliteutl.1.gz"])
+        #expect(
+            Files.names(named + "/share/man/man1") == [
+                "etcdctl.1.gz", "etcdutl.1.gz", "etclitectl.1.gz", "etcliteutl.1.gz",
+            ])
         #expect(Files.names(named + "/share/man/man8") == ["etcd.8.gz", "etclite.8.gz"])
         #expect(Files.names(plain + "/share/bash-completion/completions") == ["etclite", "etclitectl", "etcliteutl"])
         let version = try Run(named + "/bin/etcd", ["--version"])
@@ -51,15 +54,18 @@ struct PackageTests {
         let url = "http://127.0.0.1:\(try Ports.free())"
         let lines =
             all.filter { !$0.contains("192.168.") } + [
-                "listen-peer-urls: http://127.0.0.1:\(try Ports.free())", "initial-cluster: node-1=http://localhost:2380",
+                "listen-peer-urls: http://127.0.0.1:\(try Ports.free())",
+                "initial-cluster: node-1=http://localhost:2380",
                 "listen-client-urls: \(url)", "advertise-client-urls: \(url)",
             ]
         try Files.write(
-            Array(lines.joined(separator: "\n").replacing("/var/lib/etclite", with: testDir("data")).utf8), to: testDir("all.yml")
+            Array(lines.joined(separator: "\n").replacing("/var/lib/etclite", with: testDir("data")).utf8),
+            to: testDir("all.yml")
         )
         let server = try Child(Program.server, ["--config-file", testDir("all.yml")], output: testDir("log"))
         #expect(
-            eventually(within: Server.startSeconds) { server.text.contains("ready to serve client requests") }, "\(server.text)")
+            eventually(within: Server.startSeconds) { server.text.contains("ready to serve client requests") },
+            "\(server.text)")
         #expect(!server.text.contains("unknown key") && server.text.contains("name = node-1"), "\(server.text)")
         server.kill()
     }
@@ -94,7 +100,8 @@ struct PackageTests {
     func tutorialUnitFlagsStartCluster() throws {
         let testDir = try TestDirectory()
         try FileManager.default.createSymbolicLink(atPath: testDir("etcd"), withDestinationPath: Program.server)
-        let line = try #require(Self.tutorialUnit.replacing(" \\\n", with: " ").firstMatch(of: /ExecStart=\S+ (.*)\n/)).1
+        let line = try #require(Self.tutorialUnit.replacing(" \\\n", with: " ").firstMatch(of: /ExecStart=\S+ (.*)\n/))
+            .1
         // Run the three nodes on one host instead of three.
         var ports: [String: UInt16] = [:]
         func local(_ text: String) throws -> String {
@@ -114,14 +121,16 @@ struct PackageTests {
                         ? "node-\(number)"
                         : word == "/var/lib/etcd"
                             ? testDir("data\(number)")
-                            : word.contains("node-2=") ? word : word.replacing("192.168.0.10:", with: "192.168.0.1\(number - 1):")
+                            : word.contains("node-2=")
+                                ? word : word.replacing("192.168.0.10:", with: "192.168.0.1\(number - 1):")
                 )
             }
             nodes.append(try Child(testDir("etcd"), flags, output: testDir("log\(number)")))
         }
         for node in nodes {
             #expect(
-                eventually(within: Server.startSeconds) { node.text.contains("ready to serve client requests") }, "\(node.text)")
+                eventually(within: Server.startSeconds) { node.text.contains("ready to serve client requests") },
+                "\(node.text)")
         }
         for node in nodes { node.kill() }
     }

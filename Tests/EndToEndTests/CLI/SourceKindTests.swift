@@ -4,7 +4,8 @@ import Testing
 
 /// Every command that reads a data directory, against every state in which an operator finds one.
 ///
-/// Each source has had the keys `/first/k` and `/second/k` written and acknowledged. A command gives both, or says what is missing.
+/// Each source has had the keys `/first/k` and `/second/k` written and acknowledged. A command gives both, or says what
+/// is missing.
 @Suite("Offline commands give all that a source holds, or say what is missing", .blocking)
 final class SourceKindTests {
     enum Kind: CaseIterable {
@@ -80,9 +81,13 @@ final class SourceKindTests {
         let functions = #"utl() { "$UTL" "$@"; }; ctl() { "$CTL" "$@"; }; "#
         var children: [Child] = []
         for (number, command) in Self.commands.enumerated() {
-            let variables = ["S": source, "NEW": testDir("new-\(number)"), "UTL": Program.offlineTool, "CTL": Program.client]
+            let variables = [
+                "S": source, "NEW": testDir("new-\(number)"), "UTL": Program.offlineTool, "CTL": Program.client,
+            ]
             children.append(
-                try Child("/bin/sh", ["-c", functions + command.line], environment: variables, output: testDir("\(number).log")))
+                try Child(
+                    "/bin/sh", ["-c", functions + command.line], environment: variables,
+                    output: testDir("\(number).log")))
             // Each command waits for a paused recorder for seconds, so those run side by side.
             if kind != .pausedRecorder { _ = children.last?.wait(seconds: 120) }
         }
@@ -97,7 +102,9 @@ final class SourceKindTests {
     @Test func choiceOfASurvivorCallsACopyIncompleteAndNotCorrupt() throws {
         let copy = try makeSource(.copied)
         let text = try Program.etcliteutl("status", copy, testDir("missing")).text
-        #expect(text.contains("excluded, incomplete") && text.contains("--to now") && !text.contains("is corrupt"), "\(text)")
+        #expect(
+            text.contains("excluded, incomplete") && text.contains("--to now") && !text.contains("is corrupt"),
+            "\(text)")
     }
 
     private func isRight(_ text: String, of command: Command, on kind: Kind) throws -> Bool {
@@ -124,14 +131,18 @@ final class SourceKindTests {
     private func putFirst(port: UInt16, flushing directory: String) throws {
         try put("first", "one", port: port)
         try #require(
-            try eventually(pause: 0.25) { try Program.etcliteutl("ls", directory + "/member/history").text.contains("/first/k") })
+            try eventually(pause: 0.25) {
+                try Program.etcliteutl("ls", directory + "/member/history").text.contains("/first/k")
+            })
     }
 
     private func makeSource(_ kind: Kind) throws -> String {
         if kind == .afterPowerCut { return try makeMemberAfterPowerCut() }
         let server = try Server(testDir("data"))
         owners.append(server)
-        if [.runningRecorder, .pausedRecorder, .killedRecorder].contains(kind) { return try makeRecording(kind, of: server) }
+        if [.runningRecorder, .pausedRecorder, .killedRecorder].contains(kind) {
+            return try makeRecording(kind, of: server)
+        }
         try putFirst(port: server.port, flushing: server.directory)
         if kind.isCopy { return try makeCopy(kind, of: server) }
         try put("second", "two", port: server.port)

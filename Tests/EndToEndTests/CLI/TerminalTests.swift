@@ -25,7 +25,9 @@ struct TerminalTests {
         let piped = try Run(Program.client, words, environment: ["TERM": "xterm", "ETCDCTL_API": "2"]).text
         #expect(
             piped.wholeMatch(
-                of: /[0-9a-f]+: name=default peerURLs=http:\/\/127.0.0.1:\d+ clientURLs=http:\/\/127.0.0.1:\d+ isLeader=true\n/)
+                of:
+                    /[0-9a-f]+: name=default peerURLs=http:\/\/127.0.0.1:\d+ clientURLs=http:\/\/127.0.0.1:\d+ isLeader=true\n/
+            )
                 != nil, "\(piped)")
     }
 
@@ -42,7 +44,8 @@ struct TerminalTests {
         let line = [
             Program.server, "--data-dir", testDir("data"), "--log-outputs", log, "--listen-client-urls", url,
             "--advertise-client-urls", url,
-            "--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL, "--initial-cluster", "default=\(peerURL)",
+            "--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL, "--initial-cluster",
+            "default=\(peerURL)",
         ].joined(separator: " ")
         let window = try Child("script", ["-qec", "exec " + line, "/dev/null"], output: testDir("window"))
         func awaitLog(_ text: String) -> Bool {
@@ -50,7 +53,9 @@ struct TerminalTests {
                 String(decoding: (try? Files.read(log)) ?? [], as: UTF8.self).contains(text)
             }
         }
-        guard awaitLog("ready to serve client requests") else { throw Failure("the server did not start: \(window.text)") }
+        guard awaitLog("ready to serve client requests") else {
+            throw Failure("the server did not start: \(window.text)")
+        }
         #expect(try HTTPClient(port: port).put("/k", "v").isSuccess)
         window.kill()
         #expect(awaitLog(#""received signal; shutting down","signal":"hangup""#))
@@ -125,7 +130,9 @@ struct TerminalTests {
 
     @Test func conflictsBeyondOneScreenAreCounted() throws {
         let store = try RevertFixture()
-        for value in 1...3 { try store.put(Dictionary(uniqueKeysWithValues: (0..<100).map { ("/a/\($0)", "\(value)") })) }
+        for value in 1...3 {
+            try store.put(Dictionary(uniqueKeysWithValues: (0..<100).map { ("/a/\($0)", "\(value)") }))
+        }
         let text = try Run("script", onTerminal("revert / --to @2 --until @3 --dry-run", store)).text
         #expect(text.contains("70 to leave alone") && text.ranges(of: "conflict  ").count < 40, "\(text)")
     }
@@ -145,6 +152,8 @@ struct TerminalTests {
         let text = try store.revert(["/", "--to", index], answering: "n").text
         #expect(text.contains("means revision 2. For revision \(index), give --to @\(index).\nRevert?"), "\(text)")
         #expect(try !store.revert("/", "--to", "@2", "--dry-run").text.contains("is a log index"))
-        #expect(try !store.revert("/", "--to", index, "--until", store.index(), "--dry-run").text.contains("is a log index"))
+        #expect(
+            try !store.revert("/", "--to", index, "--until", store.index(), "--dry-run").text.contains("is a log index")
+        )
     }
 }

@@ -21,14 +21,18 @@ struct ToolAgreementTests {
     @Test(arguments: ["clean", "archive"])
     func bothProgramsPrintTheSameForTheSameSource(source: String) throws {
         let queries = [
-            ("history", "/app/ --prefix --limit 3", "/app/"), ("history", "dir --prefix --brief --exclude dir/long", "/dir/a"),
-            ("diff", "/app/ --prefix --from @4", "/app/"), ("du", "--at @4 --v3", "/app/"), ("du", "/dir --prefix", "/dir/a"),
+            ("history", "/app/ --prefix --limit 3", "/app/"),
+            ("history", "dir --prefix --brief --exclude dir/long", "/dir/a"),
+            ("diff", "/app/ --prefix --from @4", "/app/"), ("du", "--at @4 --v3", "/app/"),
+            ("du", "/dir --prefix", "/dir/a"),
         ]
         for (command, arguments, key) in queries {
             for format in ["", "-w json", "--json"] {
                 let offline = try run("etcliteutl \(command) \(source) \(arguments) \(format)")
                 let client = try run("etclitectl \(command) --source \(source) \(arguments) \(format)")
-                #expect(offline.succeeded && client.succeeded && offline.text.contains(key), "\(arguments): \(offline.text)")
+                #expect(
+                    offline.succeeded && client.succeeded && offline.text.contains(key), "\(arguments): \(offline.text)"
+                )
                 #expect(client.text == offline.text)
             }
         }
@@ -41,7 +45,8 @@ struct ToolAgreementTests {
             return Set(help.matches(of: /\n {1,8}(?:-\w, )?(--[a-z0-9-]+)/).map { String($0.1) })
         }
         let globalInClient = ["--json", "--write-out", "--version"]
-        let differing = try flags(of: "etcliteutl").subtracting(globalInClient).symmetricDifference(flags(of: "etclitectl"))
+        let differing = try flags(of: "etcliteutl").subtracting(globalInClient).symmetricDifference(
+            flags(of: "etclitectl"))
         #expect(differing == ["--source", "--consistency"])
     }
 
@@ -78,7 +83,9 @@ struct ToolAgreementTests {
     func verifyHasOneFormForEverySource(source: String, details: String) throws {
         let text = try files.run("etcliteutl verify \(source) -w json").text
         let report = try #require(try JSONSerialization.jsonObject(with: Data(text.utf8)) as? [String: Any])
-        #expect(Set(report.keys) == ["source", "ok", "problems", "notes", "commands", details] && report["ok"] as? Bool == true)
+        #expect(
+            Set(report.keys) == ["source", "ok", "problems", "notes", "commands", details]
+                && report["ok"] as? Bool == true)
         #expect(try run("etcliteutl check \(source)").text.hasSuffix("ok: no problem found\n"))
     }
 

@@ -13,15 +13,17 @@ struct BootstrapTests {
         for member in members {
             #expect(
                 try eventually {
-                    try member.client().request("GET", "/version").text == #"{"etcdserver":"3.7.1","etcdcluster":"3.7.0"}"#
+                    try member.client().request("GET", "/version").text
+                        == #"{"etcdserver":"3.7.1","etcdcluster":"3.7.0"}"#
                 })
-            // On a busy host an initial member may join late. The cluster version is then raised separately, which takes one more
-            // index.
+            // On a busy host an initial member may join late. The cluster version is then raised separately, which
+            // takes one more index.
             func expectedIndex() -> UInt64 {
                 let raised = member.log.contains("updated the cluster version") ? 1 : 0
                 return UInt64(2 * count + 1 + raised)
             }
-            // The other members' registrations may not have been applied here yet, and the log is written asynchronously.
+            // The other members' registrations may not have been applied here yet, and the log is written
+            // asynchronously.
             for other in members { try member.awaitListed(other.clientURL) }
             let isReached = try eventually { try member.client().get("/").index == expectedIndex() }
             #expect(isReached, "\(member.log)")
@@ -69,7 +71,8 @@ struct BootstrapTests {
         let members = try ["a", "b", "c"].map { try ManualMember($0, in: testDir) }
         for member in members { try member.spawn(members) }
         for member in members { try member.awaitReady() }
-        // The last member is ready once a majority has its registration, so one of the others may not have received it yet.
+        // The last member is ready once a majority has its registration, so one of the others may not have received it
+        // yet.
         for member in members { try member.awaitListed(members[2].clientURL) }
         return members
     }
@@ -134,7 +137,8 @@ struct BootstrapTests {
         #expect(!Files.exists(testDir("b/member/log.db")))
     }
 
-    @Test("As in etcd 0.4, the first member bootstraps, the others join with -peers, and all restart with the same flags")
+    @Test(
+        "As in etcd 0.4, the first member bootstraps, the others join with -peers, and all restart with the same flags")
     func membersJoinAndRestartWithLegacyPeersFlag() throws {
         let testDir = try TestDirectory()
         let members = try (1...3).map { try ManualMember("machine\($0)", in: testDir) }
@@ -150,7 +154,9 @@ struct BootstrapTests {
         #expect(!members[2].log.contains("trying again"), "the first join attempt must succeed: \(members[2].log)")
         #expect(try members[1].client().put("/foo", "bar").isSuccess)
         let urls = members.map(\.clientURL).sorted().joined(separator: ", ")
-        for member in members { #expect(try eventually { try member.client().request("GET", "/v2/machines").text == urls }) }
+        for member in members {
+            #expect(try eventually { try member.client().request("GET", "/v2/machines").text == urls })
+        }
         let leader = try members[2].client().request("GET", "/v2/leader").text
         #expect(members.map(\.peerURL).contains(leader))
         for member in members { member.kill() }

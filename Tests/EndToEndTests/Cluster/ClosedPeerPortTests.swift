@@ -19,7 +19,8 @@ struct ClosedPeerPortTests {
         func url(_ port: UInt16) -> String { "https://127.0.0.1:\(port)" }
         func start(_ member: ManualMember, listeningOn port: UInt16, _ flags: [String]) throws {
             let common = [
-                "--peer-auto-tls", "--listen-peer-urls", url(port), "--initial-advertise-peer-urls", url(member.peerPort),
+                "--peer-auto-tls", "--listen-peer-urls", url(port), "--initial-advertise-peer-urls",
+                url(member.peerPort),
                 "--snapshot-count", "5",
             ]
             try member.spawn(bootstrapFlags: common + flags, environment: ["ETCLITE_RETAINED_ENTRIES": "5"])
@@ -46,7 +47,9 @@ struct ClosedPeerPortTests {
         let added = try call(first, "cluster/member/add", ["peerURLs": [url(hidden.peerPort)], "isLearner": true])
         let id = try #require((added["member"] as? [String: Any])?["ID"] as? String)
         let cluster = "a=\(url(first.peerPort)),b=\(url(hidden.peerPort))"
-        try start(hidden, listeningOn: try Ports.free(), ["--initial-cluster", cluster, "--initial-cluster-state", "existing"])
+        try start(
+            hidden, listeningOn: try Ports.free(),
+            ["--initial-cluster", cluster, "--initial-cluster-state", "existing"])
         try hidden.awaitLog("received and saved database snapshot")
         try call(first, "cluster/member/promote", ["ID": id])
 

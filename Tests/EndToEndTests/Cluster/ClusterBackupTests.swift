@@ -27,7 +27,9 @@ struct ClusterBackupTests {
         try cluster.start()
         let member = try cluster.leader()
         let others = cluster.followers(of: member)
-        func hasRecentBackup() throws -> Bool { try member.client().metric("etclite_backup_age_seconds")?.isFinite == true }
+        func hasRecentBackup() throws -> Bool {
+            try member.client().metric("etclite_backup_age_seconds")?.isFinite == true
+        }
 
         for other in others { other.kill() }
         for run in try backUp(member) {
@@ -38,7 +40,8 @@ struct ClusterBackupTests {
         #expect(try !hasRecentBackup())
 
         try others[0].start()
-        #expect(try eventually(within: 60) { try backUp(member).allSatisfy { $0.succeeded && !$0.text.contains(warning) } })
+        #expect(
+            try eventually(within: 60) { try backUp(member).allSatisfy { $0.succeeded && !$0.text.contains(warning) } })
         #expect(try eventually { try hasRecentBackup() })
     }
 }

@@ -37,7 +37,9 @@ struct ClusterCrashTests {
             load.throttle()
             if victim != .everybody {
                 let before = ledger.acknowledged
-                #expect(eventually(within: 20) { ledger.acknowledged > before + 60 }, "the surviving members make no progress")
+                #expect(
+                    eventually(within: 20) { ledger.acknowledged > before + 60 },
+                    "the surviving members make no progress")
             }
             for member in victims { try member.spawn() }
             for member in victims { try member.awaitReady() }
@@ -49,7 +51,8 @@ struct ClusterCrashTests {
         }
         try cluster.stopAndExpectNoViolations(ledger)
         print(
-            "kill -9 of \(victim.rawValue): \(ledger.acknowledged) acknowledged writes checked; rejections: \(ledger.rejections)")
+            "kill -9 of \(victim.rawValue): \(ledger.acknowledged) acknowledged writes checked; rejections: \(ledger.rejections)"
+        )
     }
 
     @Test("A leader that is paused for 5 s is replaced, and on resuming neither leads nor serves a stale quorum read")
@@ -88,7 +91,9 @@ struct ClusterCrashTests {
         try cluster.stopAndExpectNoViolations(ledger)
     }
 
-    @Test("In a rolling restart under load, a stopping leader transfers leadership and clients of other members see no errors")
+    @Test(
+        "In a rolling restart under load, a stopping leader transfers leadership and clients of other members see no errors"
+    )
     func rollingRestartTransfersLeadershipWithoutErrors() throws {
         let testDir = try TestDirectory()
         // By default, a leader that pauses for half a second is replaced, which would change the number of transfers.

@@ -22,7 +22,9 @@ struct ClusterDiskTests {
             #expect(eventually(within: 25) { ledger.acknowledged > before + 100 }, "no progress: \(context)")
         }
         expectProgress("before")
-        let isFull = try disk.fill("filler", within: 60) { full.log.contains("no space left on the device: writes are rejected") }
+        let isFull = try disk.fill("filler", within: 60) {
+            full.log.contains("no space left on the device: writes are rejected")
+        }
         #expect(isFull, "\(full.log.suffix(500))")
         // The writes must still use up the space that the member reclaims.
         load.throttle(pauseSeconds: 0.05)
@@ -43,14 +45,16 @@ struct ClusterDiskTests {
         }
         if Soak.isEnabled, full.isLeader {
             try disk.fill("filler")
-            _ = eventually(within: 30) { full.log.components(separatedBy: "no space left on the device: writes").count > 2 }
+            _ = eventually(within: 30) {
+                full.log.components(separatedBy: "no space left on the device: writes").count > 2
+            }
             expectProgress("with a leader whose disk is full")
             Files.remove(disk.path + "/filler")
             #expect(eventually(within: 20) { (try? full.client().put("/room", "2").isSuccess) == true })
         }
         try load.stop()
-        // The member usually lags far enough to need a snapshot, which is sent once it reports free space. Until it has caught
-        // up, quorum reads through it time out.
+        // The member usually lags far enough to need a snapshot, which is sent once it reports free space. Until it has
+        // caught up, quorum reads through it time out.
         #expect(eventually(within: 60) { (try? full.files("/load")) != nil }, "\(full.log.suffix(500))")
         try cluster.stopAndExpectNoViolations(ledger)
     }
@@ -67,7 +71,9 @@ struct ClusterDiskTests {
         try cluster.start()
         let full = try cluster["c"]
         let others = [try cluster["a"], try cluster["b"]]
-        func rejections() -> Int { others.map { $0.log.components(separatedBy: "was rejected: no space").count - 1 }.max() ?? 0 }
+        func rejections() -> Int {
+            others.map { $0.log.components(separatedBy: "was rejected: no space").count - 1 }.max() ?? 0
+        }
         try disk.fill("filler")
         let ledger = Ledger()
         let load = Load(
@@ -123,7 +129,8 @@ struct ClusterDiskTests {
                 rejections += 1
                 #expect(corrupted.child?.wait(seconds: 5) == .exit(1), "\(context): \(corrupted.log.suffix(500))")
                 #expect(
-                    corrupted.log.contains("/member/" + file.prefix { $0 != "-" }), "\(context): \(corrupted.log.suffix(500))")
+                    corrupted.log.contains("/member/" + file.prefix { $0 != "-" }),
+                    "\(context): \(corrupted.log.suffix(500))")
             }
             #expect(try cluster["a"].client().put("/meanwhile/\(round)", "1").isSuccess)
         }

@@ -40,7 +40,8 @@ struct ClusterFullDiskTests {
         try member.client(timeoutSeconds: 5).request("GET", "/health").status == 200
     }
 
-    /// A member with a full disk closes the connection of a v2 write, without effect, so that clients try the next member.
+    /// A member with a full disk closes the connection of a v2 write, without effect, so that clients try the next
+    /// member.
     private func expectV2Failover(by full: LocalCluster.Member, to others: [LocalCluster.Member]) throws {
         #expect(eventually { full.looksDead })
         #expect(throws: (any Error).self) { try full.client().put("/full", "1") }
@@ -49,14 +50,17 @@ struct ClusterFullDiskTests {
         for program in [Program.client] + ["etcdctl"].filter({ Program.isInstalled($0) }) {
             // Repeat, so that some runs try the full member first.
             for _ in 0..<6 {
-                let set = try Run(program, ["--endpoints", endpoints, "set", "/full", "3"], environment: ["ETCDCTL_API": "2"])
+                let set = try Run(
+                    program, ["--endpoints", endpoints, "set", "/full", "3"], environment: ["ETCDCTL_API": "2"])
                 #expect(set.succeeded, "\(program): \(set.text)")
             }
         }
     }
 
     /// A member with a full disk looks dead to v3 clients, and tells an operator why.
-    private func expectV3Failover(by full: LocalCluster.Member, to others: [LocalCluster.Member], in testDir: TestDirectory)
+    private func expectV3Failover(
+        by full: LocalCluster.Member, to others: [LocalCluster.Member], in testDir: TestDirectory
+    )
         throws
     {
         let url = { (member: LocalCluster.Member) in "http://127.0.0.1:\(member.port)" }
@@ -65,7 +69,8 @@ struct ClusterFullDiskTests {
         for program in clients {
             func run(_ endpoints: String, _ arguments: String...) throws -> Run {
                 try Run(
-                    program, ["--endpoints", endpoints, "--command-timeout", "20s"] + arguments, environment: ["ETCDCTL_API": "3"]
+                    program, ["--endpoints", endpoints, "--command-timeout", "20s"] + arguments,
+                    environment: ["ETCDCTL_API": "3"]
                 )
             }
             // Repeat, so that some runs try the full member first.
@@ -79,7 +84,9 @@ struct ClusterFullDiskTests {
         let status = try Run(
             Program.client, ["--endpoints", url(full), "endpoint", "status"], environment: ["ETCDCTL_API": "3"])
         #expect(status.text.contains("database space exceeded"), "\(status.text)")
-        #expect(throws: (any Error).self) { try full.client().request("POST", "/v3/kv/range", json: #"{"key":"YQ=="}"#) }
+        #expect(throws: (any Error).self) {
+            try full.client().request("POST", "/v3/kv/range", json: #"{"key":"YQ=="}"#)
+        }
         // A watch on the full member is closed and resumes on another one, instead of staying silent.
         let watch = try Child(
             Program.client, ["--endpoints", all, "watch", "/v3-watched"], environment: ["ETCDCTL_API": "3"],
@@ -108,7 +115,8 @@ struct ClusterFullDiskTests {
             .init(writers: 4, keysPerWriter: 20, maxValueBytes: 20_000, isPersistent: true, timeoutSeconds: 10))
         #expect(eventually(within: 25) { ledger.acknowledged > 100 })
         #expect(try others[0].client().put("/short", "1", ["ttl": "12"]).isSuccess)
-        #expect(try disk.fill("filler", within: 60) { full.log.contains(Self.diskFullMessage) }, "\(full.log.suffix(500))")
+        #expect(
+            try disk.fill("filler", within: 60) { full.log.contains(Self.diskFullMessage) }, "\(full.log.suffix(500))")
         #expect(eventually(within: 20) { others.contains { $0.isLeader } }, "\(full.log.suffix(1000))")
         // The new leader does not need this member's vote, so this member may learn of the election later.
         #expect(eventually { !full.isLeader })
@@ -126,14 +134,17 @@ struct ClusterFullDiskTests {
             let backup = try full.client().request("GET", "/etclite/backup")
             #expect(backup.status == 503 && backup.text.contains("no space left"), "\(backup.status) \(backup.text)")
         }
-        #expect(try eventually(within: 40) { try others[1].client().get("/short").status == 404 }, "the key did not expire")
+        #expect(
+            try eventually(within: 40) { try others[1].client().get("/short").status == 404 }, "the key did not expire")
 
         // The full member must not buffer the entries that it cannot store.
         try disk.whileFull("filler") {
             let memory = try #require(full.child).bytes(of: .anonymous)
             let value = String(repeating: "v", count: 500_000)
             let count = 100
-            for number in 0..<count { #expect(try V3JSONClient(port: others[number % 2].port).put("/large", value) != nil) }
+            for number in 0..<count {
+                #expect(try V3JSONClient(port: others[number % 2].port).put("/large", value) != nil)
+            }
             let grown = try #require(full.child).bytes(of: .anonymous) - memory
             #expect(grown < count * value.utf8.count / 2, "grew by \(grown) bytes from \(memory)")
         }
@@ -201,15 +212,17 @@ struct ClusterFullDiskTests {
             on: cluster.ports, ledger,
             .init(writers: 4, keysPerWriter: 20, maxValueBytes: 20_000, isPersistent: true, timeoutSeconds: 5))
         #expect(eventually(within: 25) { ledger.acknowledged > 100 })
-        // Large values use up the space preallocated for the logs before flushes to `tree.db` detect the full disk. They
-        // must continue after the first rejection, because small writes can fit into the other members' files indefinitely.
+        // Large values use up the space preallocated for the logs before flushes to `tree.db` detect the full disk.
+        // They must continue after the first rejection, because small writes can fit into the other members' files
+        // indefinitely.
         let burst = Load(
             on: cluster.ports, ledger,
             .init(
-                writers: 8, firstWriter: 10, keysPerWriter: 1, maxValueBytes: 1_000_000, postEvery: 0, isPersistent: true,
+                writers: 8, firstWriter: 10, keysPerWriter: 1, maxValueBytes: 1_000_000, postEvery: 0,
+                isPersistent: true,
                 round: 1))
-        // Members reclaim their own space first, so the disks are refilled. A member notices a full disk only when it writes, and
-        // once a majority cannot write, the last one may never be sent another entry.
+        // Members reclaim their own space first, so the disks are refilled. A member notices a full disk only when it
+        // writes, and once a majority cannot write, the last one may never be sent another entry.
         let isMajorityStalled = try eventually(within: 90) {
             for disk in disks.values { try disk.fill("filler") }
             return members.count { $0.log.contains(Self.diskFullMessage) } >= 2
@@ -238,7 +251,8 @@ struct ClusterFullDiskTests {
         }
         let served = ledger.acknowledged
         #expect(
-            eventually(within: 60) { ledger.acknowledged > served + 50 }, "no progress although two of three members have space")
+            eventually(within: 60) { ledger.acknowledged > served + 50 },
+            "no progress although two of three members have space")
         Files.remove(try #require(disks[stopped.name]).path + "/filler")
         try stopped.start()
         #expect(eventually(within: 60) { (try? stopped.client().put("/room", "1").isSuccess) == true })

@@ -11,7 +11,8 @@ struct ClusterHealingTests {
 
     /// Without a history and with compacted logs, only a peer can help. The data of all members is in `tree.db` itself.
     private func makeCluster(_ names: [String], flags: [String] = ["--history-retention", "0"]) throws -> LocalCluster {
-        let cluster = try LocalCluster(names, in: testDir, flags: ["--snapshot-count", "20", "--scrub-interval", "1s"] + flags)
+        let cluster = try LocalCluster(
+            names, in: testDir, flags: ["--snapshot-count", "20", "--scrub-interval", "1s"] + flags)
         for member in cluster.members { member.environment = ["ETCLITE_RETAINED_ENTRIES": "20"] }
         try cluster.start()
         try #require(try cluster.members[0].client().put("/precious", Corruption.value).isSuccess)
@@ -26,7 +27,8 @@ struct ClusterHealingTests {
 
     private func awaitHealing(of member: LocalCluster.Member, from source: String = "a snapshot") throws {
         let isHealed = eventually(within: 60) {
-            member.log.components(separatedBy: "healed from " + source).dropFirst().last?.contains("ready to serve") == true
+            member.log.components(separatedBy: "healed from " + source).dropFirst().last?.contains("ready to serve")
+                == true
         }
         try #require(isHealed, "\(member.log)")
         #expect(try member.client().get("/precious").decodeBody().node?.value == Corruption.value)
@@ -48,7 +50,8 @@ struct ClusterHealingTests {
         // A follower that missed more than the retained entries would get a snapshot before its divergence is noticed.
         if corruption == .divergedState {
             try follower.spawn()
-            try #require(eventually(within: 60) { Files.exists(follower.directory + "/member/diverged") }, "\(follower.log)")
+            try #require(
+                eventually(within: 60) { Files.exists(follower.directory + "/member/diverged") }, "\(follower.log)")
             // Only the operator discards a state that matches its own hash.
             try follower.stop()
             try Corruption.missingFile.apply(to: follower.directory)
@@ -60,7 +63,8 @@ struct ClusterHealingTests {
         #expect(try follower.id() == id)
         #expect(Files.exists(follower.directory + "/member/damaged/history") == (corruption == .divergedState))
         for member in cluster.members {
-            #expect(try eventually { try V3JSONClient(port: member.port).call("maintenance/alarm", [:])?["alarms"] == nil })
+            #expect(
+                try eventually { try V3JSONClient(port: member.port).call("maintenance/alarm", [:])?["alarms"] == nil })
         }
         try cluster.stopAndExpectNoViolations(ledger)
     }
@@ -115,7 +119,9 @@ struct ClusterHealingTests {
         let load = startLoad(on: cluster)
         let before = ledger.acknowledged
         #expect(eventually { ledger.acknowledged > before + 30 })
-        for failpoint in ["heal.moved", "install.before-commit", "install.log-reset", "install.swapped", "install.finished"] {
+        for failpoint in [
+            "heal.moved", "install.before-commit", "install.log-reset", "install.swapped", "install.finished",
+        ] {
             follower.environment = ["ETCLITE_FAILPOINT": failpoint]
             try follower.spawn()
             try #require(follower.child?.wait(seconds: 60) == .signal(SIGKILL), "\(failpoint): \(follower.log)")
@@ -136,7 +142,8 @@ struct ClusterHealingTests {
         member.environment = ["ETCLITE_FAILPOINT": "heal.moved"]
         try member.spawn()
         try #require(member.child?.wait(seconds: 60) == .signal(SIGKILL), "\(member.log)")
-        #expect(Files.exists(member.directory + "/member/diverged") && !Files.exists(member.directory + "/member/tree.db"))
+        #expect(
+            Files.exists(member.directory + "/member/diverged") && !Files.exists(member.directory + "/member/tree.db"))
         member.environment = [:]
         try member.spawn()
         try awaitHealing(of: member)
@@ -182,7 +189,9 @@ struct ClusterHealingTests {
             try member.spawn()
         }
         for member in members { try member.awaitReady() }
-        #expect(try members[1].curl("/v2/keys/precious", ["-XPUT", "-d", "value=" + Corruption.value]).text.contains("\"set\""))
+        #expect(
+            try members[1].curl("/v2/keys/precious", ["-XPUT", "-d", "value=" + Corruption.value]).text.contains(
+                "\"set\""))
         try members[1].stop()
         try Corruption.flippedBit.apply(to: members[1].directory)
         try members[1].spawn()

@@ -23,8 +23,10 @@ struct ClusterIdentityTests {
         let one = try cluster(of: first.members[0])
         let other = try cluster(of: second.members[0])
         #expect(one != other)
-        try first["a"].awaitLog("request sent was ignored (cluster ID mismatch: peer[\(try c.id())]=\(other), local=\(one))")
-        try second["d"].awaitLog("request sent was ignored (cluster ID mismatch: peer[\(try f.id())]=\(one), local=\(other))")
+        try first["a"].awaitLog(
+            "request sent was ignored (cluster ID mismatch: peer[\(try c.id())]=\(other), local=\(one))")
+        try second["d"].awaitLog(
+            "request sent was ignored (cluster ID mismatch: peer[\(try f.id())]=\(one), local=\(other))")
         try f.awaitLog("request cluster ID mismatch (got \(one) want \(other))")
         try c.awaitLog("request cluster ID mismatch (got \(other) want \(one))")
         // Each cluster still has a correctly connected quorum.
@@ -41,10 +43,13 @@ struct ClusterIdentityTests {
         for (cluster, name) in [(first, "first"), (second, "second")] {
             for member in cluster.members {
                 for key in ["/whose", "/mixed"] {
-                    let isThere = try eventually(within: 20) { try member.client().get(key).decodeBody().node?.value == name }
+                    let isThere = try eventually(within: 20) {
+                        try member.client().get(key).decodeBody().node?.value == name
+                    }
                     #expect(isThere, "\(member.name) \(key)")
                 }
-                #expect(try member.client().request("GET", "/v2/members").text.components(separatedBy: "\"id\"").count == 4)
+                #expect(
+                    try member.client().request("GET", "/v2/members").text.components(separatedBy: "\"id\"").count == 4)
             }
             try cluster.stopAndExpectNoViolations()
         }

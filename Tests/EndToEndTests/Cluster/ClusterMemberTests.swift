@@ -31,7 +31,8 @@ struct ClusterMemberTests {
                 #expect(response.status == 204, "\(response.status) \(response.text)")
             } else {
                 #expect(
-                    response.status == 500 && response.text.contains("too few members would be connected"), "\(response.text)")
+                    response.status == 500 && response.text.contains("too few members would be connected"),
+                    "\(response.text)")
             }
         }
         network.heal()
@@ -41,7 +42,8 @@ struct ClusterMemberTests {
     @Test("Members are added, removed and replaced under load, and a removed member logs its removal and exits with 0")
     func membersAreAddedRemovedAndReplacedUnderLoad() throws {
         let testDir = try TestDirectory()
-        // Disable the strict check, which would delay each change until all members have been connected for five seconds.
+        // Disable the strict check, which would delay each change until all members have been connected for five
+        // seconds.
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--strict-reconfig-check=false"])
         try cluster.start()
         let ledger = Ledger()
@@ -73,7 +75,9 @@ struct ClusterMemberTests {
         try c.spawn()
         try expectExitAfterRemoval(c)
         let again = try a.client().request("DELETE", "/v2/members/\(idOfC)")
-        #expect(again.status == 410 && again.text == "{\"message\":\"Member permanently removed: \(idOfC)\"}", "\(again.text)")
+        #expect(
+            again.status == 410 && again.text == "{\"message\":\"Member permanently removed: \(idOfC)\"}",
+            "\(again.text)")
 
         // Replace a member that has lost its disk.
         let idOfD = try d.id()
@@ -92,7 +96,9 @@ struct ClusterMemberTests {
         expectProgress("after removing the leader")
         #expect(try cluster.leader() !== leader)
         try load.stop()
-        #expect(ledger.rejections.keys.allSatisfy { $0.contains("stopped") || $0.contains("timed out") }, "\(ledger.rejections)")
+        #expect(
+            ledger.rejections.keys.allSatisfy { $0.contains("stopped") || $0.contains("timed out") },
+            "\(ledger.rejections)")
         try cluster.stopAndExpectNoViolations(ledger)
     }
 
@@ -131,7 +137,8 @@ struct ClusterMemberTests {
     }
 
     @Test(
-        "The strict check rejects an add while a member is down, and a member that lost its data cannot rejoin under its old ID")
+        "The strict check rejects an add while a member is down, and a member that lost its data cannot rejoin under its old ID"
+    )
     func strictCheckRejectsAddWhileMemberIsDown() throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
@@ -160,7 +167,8 @@ struct ClusterMemberTests {
 
     private func changePeerURL(_ member: LocalCluster.Member, by other: LocalCluster.Member) throws {
         let url = "http://127.0.0.1:\(try Ports.free())"
-        let response = try other.client().request("PUT", "/v2/members/\(try member.id())", json: "{\"peerURLs\":[\"\(url)\"]}")
+        let response = try other.client().request(
+            "PUT", "/v2/members/\(try member.id())", json: "{\"peerURLs\":[\"\(url)\"]}")
         #expect(response.status == 204, "\(response.text)")
         try member.stop()
         member.flags += ["--listen-peer-urls", url]

@@ -34,13 +34,17 @@ struct ClusterPartitionTests {
         }
     }
 
-    @Test("A partitioned leader is replaced, fails requests that need a quorum, serves non-quorum reads, and later catches up")
+    @Test(
+        "A partitioned leader is replaced, fails requests that need a quorum, serves non-quorum reads, and later catches up"
+    )
     func partitionedLeaderServesOnlyLocalReadsAndCatchesUp() throws {
         let fixture = try PartitionFixture()
         let leader = fixture.leader
         let others = fixture.others
         #expect(try leader.client().put("/value", "old").isSuccess)
-        for other in others { #expect(try eventually { try other.client().get("/value").decodeBody().node?.value == "old" }) }
+        for other in others {
+            #expect(try eventually { try other.client().get("/value").decodeBody().node?.value == "old" })
+        }
         fixture.network.partition([leader.name], from: fixture.names)
 
         // Send these concurrently, because each runs into the request timeout.
@@ -76,7 +80,9 @@ struct ClusterPartitionTests {
         #expect(monotonicSeconds - start > 4, "the requests failed before the request timeout")
 
         fixture.network.heal()
-        let hasCaughtUp = try eventually(within: 20) { try leader.client().get("/value").decodeBody().node?.value == "new" }
+        let hasCaughtUp = try eventually(within: 20) {
+            try leader.client().get("/value").decodeBody().node?.value == "new"
+        }
         #expect(hasCaughtUp)
         #expect(try leader.client().put("/value", "newer").isSuccess)
         try fixture.cluster.stopAndExpectNoViolations()
@@ -86,7 +92,9 @@ struct ClusterPartitionTests {
     func pendingWritesCompleteAfterTotalPartitionHeals() throws {
         let fixture = try PartitionFixture()
         let all = fixture.cluster.members.map(\.name)
-        for (index, name) in all.enumerated() { fixture.network.partition([name], from: Array(all[(index + 1)...]), .stall) }
+        for (index, name) in all.enumerated() {
+            fixture.network.partition([name], from: Array(all[(index + 1)...]), .stall)
+        }
         let requests = ConcurrentRequests()
         let follower = fixture.others[0]
         for number in 1...5 { requests.start("\(number)", follower.port) { try $0.put("/waited/\(number)", "1") } }
@@ -119,7 +127,8 @@ struct ClusterPartitionTests {
         let network = fixture.network
         switch fault {
         case .leaderCannotSend: for name in fixture.names { network.set(.stall, from: fixture.leader.name, to: name) }
-        case .leaderCannotReceive: for name in fixture.names { network.set(.stall, from: name, to: fixture.leader.name) }
+        case .leaderCannotReceive:
+            for name in fixture.names { network.set(.stall, from: name, to: fixture.leader.name) }
         case .partialPartition: network.partition([fixture.leader.name], from: [fixture.names[0]], .stall)
         case .slow:
             for from in fixture.cluster.members {

@@ -102,8 +102,11 @@ struct ClusterSnapshotTests {
         // Hold the transfer, so that it cannot finish while the checks below take their time.
         network.set(.stall, from: leader.name, to: "c")
         #expect(isInFlight)
-        #expect(!lagging.log.contains(Self.appliedSnapshotMessage), "the transfer finished before it could be interrupted")
-        #expect(try lagging.client().request("GET", "/metrics").text.contains(/snapshot_receive_inflights_total\{From="\w+"\} 1/))
+        #expect(
+            !lagging.log.contains(Self.appliedSnapshotMessage), "the transfer finished before it could be interrupted")
+        #expect(
+            try lagging.client().request("GET", "/metrics").text.contains(
+                /snapshot_receive_inflights_total\{From="\w+"\} 1/))
         switch interruption {
         case .receiverDies: lagging.kill()
         case .senderDies: leader.kill()
@@ -137,7 +140,8 @@ struct ClusterSnapshotTests {
         lagging.environment = ["ETCLITE_FAILPOINT": point]
         try lagging.spawn()
         #expect(
-            lagging.child?.wait(seconds: 30) == .signal(SIGKILL), "the failpoint was never reached: \(lagging.log.suffix(500))")
+            lagging.child?.wait(seconds: 30) == .signal(SIGKILL),
+            "the failpoint was never reached: \(lagging.log.suffix(500))")
         lagging.environment = [:]
         try lagging.start()
         try stopAndExpectConsistency(cluster, ledger)
@@ -192,9 +196,10 @@ struct ClusterSnapshotTests {
         let missed = try others[0].client().put("/missed", "1").decodeBody()
         #expect(try others[0].client().put("/missed", "2").isSuccess)
         let ledger = Ledger()
-        let load = Load(on: [try cluster.leader().port], ledger, .init(writers: 32, keysPerWriter: 5, postEvery: 40, round: 1))
-        // Overflow the shorter history, and compact the entries that the isolated member needs. Counting acknowledged writes
-        // is not enough: a snapshot holds only the flushed ones, which include all compacted ones.
+        let load = Load(
+            on: [try cluster.leader().port], ledger, .init(writers: 32, keysPerWriter: 5, postEvery: 40, round: 1))
+        // Overflow the shorter history, and compact the entries that the isolated member needs. Counting acknowledged
+        // writes is not enough: a snapshot holds only the flushed ones, which include all compacted ones.
         let overflowIndex = Self.shortHistoryEvents + 100
         #expect(eventually(within: 180) { others.allSatisfy { $0.compactedIndex > overflowIndex } })
         try load.stop()

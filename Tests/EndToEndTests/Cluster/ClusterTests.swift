@@ -11,7 +11,8 @@ struct ClusterTests {
         try cluster.start()
         // If a member joins late on a busy host, the cluster version is raised separately, which takes one more index.
         let first = cluster.members[0]
-        #expect(try eventually { try first.client().request("GET", "/version").text.contains(#""etcdcluster":"3.7.0""#) })
+        #expect(
+            try eventually { try first.client().request("GET", "/version").text.contains(#""etcdcluster":"3.7.0""#) })
         for member in cluster.members {
             let response = try member.client().put("/from/\(member.name)", member.name)
             #expect(response.status == 201, "\(member.name): \(response.text)")

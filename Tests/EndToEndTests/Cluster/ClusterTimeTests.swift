@@ -18,7 +18,8 @@ struct ClusterTimeTests {
         usleep(5_500_000)
         leader.kill()
         #expect(try other.client().put("/after", "1").isSuccess)
-        #expect(try other.client().get("/short").status == 200 || monotonicSeconds > sentAt + 9, "the key expired early")
+        #expect(
+            try other.client().get("/short").status == 200 || monotonicSeconds > sentAt + 9, "the key expired early")
         // A response only shows that the key existed when the request was sent. The test may have paused since then.
         var lastSeenAt = acknowledgedAt
         var askedAt = monotonicSeconds
@@ -48,7 +49,9 @@ struct ClusterTimeTests {
         try cluster.start()
         let others = cluster.followers(of: skewed)
         let sentAt = monotonicSeconds
-        for member in cluster.members { #expect(try member.client().put("/ttl/\(member.name)", "1", ["ttl": "300"]).isSuccess) }
+        for member in cluster.members {
+            #expect(try member.client().put("/ttl/\(member.name)", "1", ["ttl": "300"]).isSuccess)
+        }
         func expectAlive(_ context: String) throws {
             for member in cluster.running {
                 let nodes = try member.client().get("/ttl", "recursive=true&quorum=true").decodeBody().node?.nodes ?? []

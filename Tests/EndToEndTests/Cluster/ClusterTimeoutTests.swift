@@ -1,8 +1,8 @@
 import Foundation
 import Testing
 
-/// The cause reported for a request that times out. The follower that receives the request has a leader and receives its messages
-/// throughout.
+/// The cause reported for a request that times out. The follower that receives the request has a leader and receives
+/// its messages throughout.
 @Suite("Clusters: causes of error 300", .blocking)
 struct ClusterTimeoutTests {
     private static let connectionLost = "etcdserver: request timed out, possibly due to connection lost"
@@ -27,7 +27,8 @@ struct ClusterTimeoutTests {
     }
 
     @Test(
-        "A follower that receives from the leader but cannot send to it reports a lost connection, and then goes out of service")
+        "A follower that receives from the leader but cannot send to it reports a lost connection, and then goes out of service"
+    )
     func unreachableLeaderIsReportedAsConnectionLost() throws {
         let testDir = try TestDirectory()
         let flags = ["--strict-reconfig-check=false"] + Self.slowElections
@@ -58,7 +59,9 @@ struct ClusterTimeoutTests {
         try cluster.stopAndExpectNoViolations()
     }
 
-    @Test("If the leader changes soon after a request that reaches neither leader, the cause is a previous leader failure")
+    @Test(
+        "If the leader changes soon after a request that reaches neither leader, the cause is a previous leader failure"
+    )
     func leaderChangeIsReportedAsPreviousLeaderFailure() throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: Self.slowElections, usesFaultNetwork: true)

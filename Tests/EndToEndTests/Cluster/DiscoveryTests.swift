@@ -29,7 +29,8 @@ struct DiscoveryTests {
 
         func registered() throws -> [String: String] {
             let nodes = try member.client().get(DiscoveryTests.path).decodeBody().node?.nodes ?? []
-            return Dictionary(nodes.map { (String($0.key?.split(separator: "/").last ?? ""), $0.value ?? "") }) { first, _ in
+            return Dictionary(nodes.map { (String($0.key?.split(separator: "/").last ?? ""), $0.value ?? "") }) {
+                first, _ in
                 first
             }
         }
@@ -43,13 +44,17 @@ struct DiscoveryTests {
     func extraMemberFallsBackToProxyAfterDiscovery() throws {
         let testDir = try TestDirectory()
         let service = try Service(in: testDir, size: nil)
-        // As in the tutorial, the put implicitly creates the hidden `_config` directory, so the token's directory looks empty.
+        // As in the tutorial, the put implicitly creates the hidden `_config` directory, so the token's directory looks
+        // empty.
         let size = try service.member.client().put(Self.path + "/_config/size", "5")
         #expect(
             size.status == 201
-                && size.text.hasPrefix(#"{"action":"set","node":{"key":"/_etcd/registry/test/_config/size","value":"5","#))
+                && size.text.hasPrefix(
+                    #"{"action":"set","node":{"key":"/_etcd/registry/test/_config/size","value":"5","#)
+        )
         let empty = try service.member.client().get(Self.path)
-        #expect(empty.text.hasPrefix(#"{"action":"get","node":{"key":"/_etcd/registry/test","dir":true,"modifiedIndex":"#))
+        #expect(
+            empty.text.hasPrefix(#"{"action":"get","node":{"key":"/_etcd/registry/test","dir":true,"modifiedIndex":"#))
         #expect(try service.registered().isEmpty)
 
         let members = try members(7, in: testDir)
@@ -140,11 +145,15 @@ struct DiscoveryTests {
         try lost.spawn(bootstrapFlags: ["--discovery", service.url])
         #expect(try lost.awaitTermination() == .exit(1))
         #expect(lost.log.contains("has already been bootstrapped"))
-        #expect(lost.log.contains("member \"test3\" has previously registered with discovery service token (\(service.url))."))
+        #expect(
+            lost.log.contains(
+                "member \"test3\" has previously registered with discovery service token (\(service.url))."))
         #expect(lost.log.contains("or use a new discovery token if the previous bootstrap failed."))
     }
 
-    @Test("An unreachable discovery service is retried, also through an HTTP proxy, and a waiting member stops on SIGTERM")
+    @Test(
+        "An unreachable discovery service is retried, also through an HTTP proxy, and a waiting member stops on SIGTERM"
+    )
     func unreachableServiceIsRetriedThroughProxy() throws {
         let testDir = try TestDirectory()
         let service = try Service(in: testDir, size: "1")
@@ -152,7 +161,8 @@ struct DiscoveryTests {
         service.member.kill()
         // The server accepts an absolute URL as the request target, so it can stand in for a proxy to any host.
         let flags = [
-            "--discovery", "http://nowhere.invalid/v2/keys\(Self.path)", "--discovery-proxy", "127.0.0.1:\(service.member.port)",
+            "--discovery", "http://nowhere.invalid/v2/keys\(Self.path)", "--discovery-proxy",
+            "127.0.0.1:\(service.member.port)",
         ]
         try member.spawn(bootstrapFlags: flags)
         try member.awaitLog(
@@ -181,7 +191,8 @@ struct DiscoveryTests {
 
     private static let failureCases = [
         FailureCase(
-            testDescription: "no size", expectedMessages: ["failed to join discovery cluster (discovery: size key not found)"]),
+            testDescription: "no size",
+            expectedMessages: ["failed to join discovery cluster (discovery: size key not found)"]),
         FailureCase(
             testDescription: "size is not a number", size: "many",
             expectedMessages: ["failed to join discovery cluster (discovery: size key is bad)"]),
@@ -192,7 +203,8 @@ struct DiscoveryTests {
             testDescription: "size -1", size: "-1",
             expectedMessages: ["failed to join discovery cluster (discovery: size key is bad)"]),
         FailureCase(
-            testDescription: "full", size: "1", others: ["a=http://127.0.0.1:9"], flags: ["--discovery-fallback", "exit"],
+            testDescription: "full", size: "1", others: ["a=http://127.0.0.1:9"],
+            flags: ["--discovery-fallback", "exit"],
             expectedMessages: ["failed to join discovery cluster (discovery: cluster is full)"]),
         FailureCase(
             testDescription: "not a keys endpoint", size: "1", url: "/nowhere",
@@ -218,7 +230,8 @@ struct DiscoveryTests {
                 "Please check the given data dir path if the previous bootstrap succeeded",
             ], isTokenUsedUp: false),
         FailureCase(
-            testDescription: "URL with user", url: "user", expectedMessages: ["failed to join discovery cluster (parse "]),
+            testDescription: "URL with user", url: "user",
+            expectedMessages: ["failed to join discovery cluster (parse "]),
     ]
 
     @Test("Each discovery failure is reported in etcd's wording", arguments: failureCases)
@@ -226,7 +239,9 @@ struct DiscoveryTests {
         let testDir = try TestDirectory()
         let service = try Service(in: testDir, size: failureCase.size)
         let member = try members(1, in: testDir)[0]
-        func substitutingPeerURL(_ text: String) -> String { text.replacingOccurrences(of: "OWN", with: member.peerURL) }
+        func substitutingPeerURL(_ text: String) -> String {
+            text.replacingOccurrences(of: "OWN", with: member.peerURL)
+        }
         var url = service.url
         if let path = failureCase.url {
             url = path == "user" ? "http://a:b@127.0.0.1:1/v2/keys/x" : service.member.clientURL + path
@@ -240,11 +255,14 @@ struct DiscoveryTests {
             try member.awaitLog("found 1 peer(s), waiting for 1 more")
             member.kill()
             let id = try #require(try service.registered().keys.first)
-            #expect(try service.member.client().put("\(Self.path)/\(id)", substitutingPeerURL(ownRegistration)).isSuccess)
+            #expect(
+                try service.member.client().put("\(Self.path)/\(id)", substitutingPeerURL(ownRegistration)).isSuccess)
         }
         try member.spawn(bootstrapFlags: ["--discovery", url] + failureCase.flags)
         #expect(try member.awaitTermination() == .exit(1))
-        for text in failureCase.expectedMessages { #expect(member.log.contains(substitutingPeerURL(text)), "\(member.log)") }
+        for text in failureCase.expectedMessages {
+            #expect(member.log.contains(substitutingPeerURL(text)), "\(member.log)")
+        }
         #expect(
             member.log.contains("discovery token \(url) was used, but failed to bootstrap the cluster.")
                 == failureCase.isTokenUsedUp, "\(member.log)")
@@ -258,7 +276,9 @@ struct DiscoveryTests {
         let testDir = try TestDirectory()
         let service = try Service(in: testDir, size: "2")
         let etcds = try ["e1", "e2"].map { try ManualMember($0, in: testDir) }
-        for etcd in etcds { try etcd.spawn(bootstrapFlags: ["--discovery", service.url, "--enable-v2"], program: "etcd") }
+        for etcd in etcds {
+            try etcd.spawn(bootstrapFlags: ["--discovery", service.url, "--enable-v2"], program: "etcd")
+        }
         for etcd in etcds { try etcd.awaitLog("ready to serve client requests", within: 60) }
         #expect(try etcds[0].client().put(Self.path + "/_config/size", "2").isSuccess)
         let members = try members(3, in: testDir)

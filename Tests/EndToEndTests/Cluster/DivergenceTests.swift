@@ -12,11 +12,14 @@ struct DivergenceTests {
     private func expectRejections(from member: LocalCluster.Member) throws {
         let key = V3JSONClient.base64("k")
         let calls = [
-            "kv/range": "{\"key\":\"\(key)\",\"serializable\":true}", "kv/put": "{\"key\":\"\(key)\"}", "lease/leases": "{}",
+            "kv/range": "{\"key\":\"\(key)\",\"serializable\":true}", "kv/put": "{\"key\":\"\(key)\"}",
+            "lease/leases": "{}",
             "watch": "{\"create_request\":{\"key\":\"\(key)\"}}", "maintenance/snapshot": "{}", "auth/user/list": "{}",
         ]
         for (path, body) in calls {
-            #expect(try member.client().request("POST", "/v3/\(path)", json: body).text.contains("corrupt cluster"), "\(path)")
+            #expect(
+                try member.client().request("POST", "/v3/\(path)", json: body).text.contains("corrupt cluster"),
+                "\(path)")
         }
         for path in ["/v2/keys/k", "/v2/keys/k?wait=true", "/v2/auth/users"] {
             #expect(try member.client().request("GET", path).text.contains("corrupt cluster"), "\(path)")
@@ -26,7 +29,8 @@ struct DivergenceTests {
     }
 
     private func alarms(on member: LocalCluster.Member) throws -> [String] {
-        let alarms = try V3JSONClient(port: member.port).call("maintenance/alarm", [:])?["alarms"] as? [[String: Any]] ?? []
+        let alarms =
+            try V3JSONClient(port: member.port).call("maintenance/alarm", [:])?["alarms"] as? [[String: Any]] ?? []
         return alarms.map { "\($0["alarm"] ?? "") \(String(UInt64("\($0["memberID"] ?? "")") ?? 0, radix: 16))" }
     }
 
@@ -45,7 +49,9 @@ struct DivergenceTests {
         try diverged.awaitLog("differs from that of the majority")
         #expect(eventually { diverged.log.contains("in revision; the difference arose in the index range") })
         try expectRejections(from: diverged)
-        for member in cluster.members { #expect(try eventually(within: 20) { try alarms(on: member) == ["CORRUPT \(id)"] }) }
+        for member in cluster.members {
+            #expect(try eventually(within: 20) { try alarms(on: member) == ["CORRUPT \(id)"] })
+        }
         try #require(eventually { Files.exists(diverged.directory + "/member/diverged") })
         // With one voter down, no majority could detect the divergence again.
         try other.stop()

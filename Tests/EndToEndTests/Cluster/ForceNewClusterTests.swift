@@ -12,7 +12,9 @@ struct ForceNewClusterTests {
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         try cluster.start()
         let load = Load(on: try cluster.leader().port, ledger, .init(writers: 6, round: 1))
-        guard eventually(within: 20, { ledger.acknowledged > 200 }) else { throw Failure("too few writes were acknowledged") }
+        guard eventually(within: 20, { ledger.acknowledged > 200 }) else {
+            throw Failure("too few writes were acknowledged")
+        }
         for member in cluster.members { member.kill() }
         try load.stop()
         return cluster
@@ -23,7 +25,9 @@ struct ForceNewClusterTests {
         return text.matches(of: /"id":"([0-9a-f]+)"/).map { String($0.1) }
     }
 
-    @Test("One of three killed members continues alone with all acknowledged writes, rejects the old members, and grows again")
+    @Test(
+        "One of three killed members continues alone with all acknowledged writes, rejects the old members, and grows again"
+    )
     func survivorFormsNewClusterAndRejectsOldMembers() throws {
         let testDir = try TestDirectory()
         let ledger = Ledger()
@@ -46,8 +50,8 @@ struct ForceNewClusterTests {
         let backup = try Program.etcliteutl("backup", survivor.directory, testDir("alone.db"))
         #expect(backup.succeeded && !backup.text.contains(warning))
 
-        // The other two form a quorum of the old configuration. They must learn of their removal before they acknowledge any
-        // write.
+        // The other two form a quorum of the old configuration. They must learn of their removal before they
+        // acknowledge any write.
         let staleLedger = Ledger()
         let loads = others.map { Load(on: $0.port, staleLedger, .init(writers: 2, round: 1)) }
         for other in others { try other.spawn() }
@@ -84,12 +88,16 @@ struct ForceNewClusterTests {
         return number
     }
 
-    @Test("A crash during the recovery leaves either the old membership or a single member with all data", arguments: failpoints)
+    @Test(
+        "A crash during the recovery leaves either the old membership or a single member with all data",
+        arguments: failpoints)
     func crashDuringForceNewClusterIsAtomic(at failpoint: String) throws {
         let testDir = try TestDirectory()
         let ledger = Ledger()
         let cluster = try Self.makeKilledCluster(in: testDir, ledger)
-        let survivor = try #require(try cluster.members.map { ($0, try Self.lastLogIndex($0.directory)) }.max { $0.1 < $1.1 }).0
+        let survivor = try #require(
+            try cluster.members.map { ($0, try Self.lastLogIndex($0.directory)) }.max { $0.1 < $1.1 }
+        ).0
         survivor.flags.append("--force-new-cluster")
         survivor.environment = ["ETCLITE_FAILPOINT": failpoint]
         try survivor.spawn()
@@ -135,7 +143,10 @@ struct ForceNewClusterTests {
         let new = try cluster.add("c", by: survivor)
         try new.start()
         #expect(try restart(["--force-new-cluster"]) == 2)
-        #expect(eventually { survivor.log.contains("--force-new-cluster is ignored") && survivor.log.contains("/member/forced") })
+        #expect(
+            eventually {
+                survivor.log.contains("--force-new-cluster is ignored") && survivor.log.contains("/member/forced")
+            })
         #expect(try restart([]) == 2)
         cluster.forget(new)
         #expect(try restart(["--force-new-cluster"]) == 1)

@@ -2,7 +2,8 @@ import Foundation
 import SQLite
 import Testing
 
-/// The root page of a table of a stopped member. Writing it back later is what a lost write leaves: old rows with a valid checksum.
+/// The root page of a table of a stopped member. Writing it back later is what a lost write leaves: old rows with a
+/// valid checksum.
 private struct EarlierPage {
     private let path: String
     private let offset: Int
@@ -12,7 +13,8 @@ private struct EarlierPage {
         path = directory + "/member/tree.db"
         let connection = try Connection(path, as: .immutable)
         defer { connection.close() }
-        offset = Int(try connection.integer("SELECT rootpage - 1 FROM sqlite_schema WHERE name = '\(table)'") ?? 0) * 4096
+        offset =
+            Int(try connection.integer("SELECT rootpage - 1 FROM sqlite_schema WHERE name = '\(table)'") ?? 0) * 4096
         bytes = Array(try Files.read(path)[offset..<offset + 4096])
     }
 
@@ -34,10 +36,12 @@ struct LostPageWriteTests {
         for member in cluster.members { try #require(eventually { value(on: member.port) == text }) }
     }
 
-    /// A running cluster in which `/k` is "acknowledged", and each member's page from before that. No scrub or base snapshot helps.
+    /// A running cluster in which `/k` is "acknowledged", and each member's page from before that. No scrub or base
+    /// snapshot helps.
     private func makeCluster() throws -> (LocalCluster, [EarlierPage]) {
         let cluster = try LocalCluster(
-            ["a", "b", "c"], in: testDir, flags: ["--scrub-interval", "0", "--history-retention", "0", "--snapshot-count", "20"])
+            ["a", "b", "c"], in: testDir,
+            flags: ["--scrub-interval", "0", "--history-retention", "0", "--snapshot-count", "20"])
         for member in cluster.members { member.environment = ["ETCLITE_RETAINED_ENTRIES": "20"] }
         try cluster.start()
         try set("old", in: cluster)
@@ -70,7 +74,9 @@ struct LostPageWriteTests {
     }
 
     private func expect(_ text: String, in cluster: LocalCluster, healed: [String]) {
-        for member in cluster.members { #expect(eventually(within: 90) { value(on: member.port) == text }, "\(member.log)") }
+        for member in cluster.members {
+            #expect(eventually(within: 90) { value(on: member.port) == text }, "\(member.log)")
+        }
         #expect(cluster.members.filter { Files.exists($0.directory + "/member/damaged") }.map(\.name) == healed)
     }
 
@@ -120,7 +126,9 @@ struct LostPageWriteTests {
         try server.stop()
         let page = try EarlierPage(of: server.directory, table: "revisions")
         try server.restart()
-        try #require(try server.client().request("POST", "/v3/kv/compaction", json: #"{"revision":5,"physical":true}"#).isSuccess)
+        try #require(
+            try server.client().request("POST", "/v3/kv/compaction", json: #"{"revision":5,"physical":true}"#).isSuccess
+        )
         try server.stop()
         try #require(try Program.etcliteutl("check", server.directory).succeeded)
         try page.restore()
@@ -134,13 +142,18 @@ struct LostPageWriteTests {
         let scrubs = detector == .scrub || detector == .scrubOfFrozenFile
         let server = try Server(
             testDir("data"),
-            flags: ["--scrub-interval", scrubs ? "1s" : "0", "--history-retention", detector == .baseSnapshot ? "8s" : "0"])
+            flags: [
+                "--scrub-interval", scrubs ? "1s" : "0", "--history-retention", detector == .baseSnapshot ? "8s" : "0",
+            ])
         for number in 0..<(detector == .scrubOfFrozenFile ? 10 : 0) {
-            try #require(try V3JSONClient(port: server.port).put("\(number)", String(repeating: "x", count: 1_000_000)) != nil)
+            try #require(
+                try V3JSONClient(port: server.port).put("\(number)", String(repeating: "x", count: 1_000_000)) != nil)
         }
         try loseWrite(on: server)
         if detector == .backup {
-            #expect((try? server.client().request("POST", "/v3/maintenance/snapshot", json: "{}").text.contains("blob")) != true)
+            #expect(
+                (try? server.client().request("POST", "/v3/maintenance/snapshot", json: "{}").text.contains("blob"))
+                    != true)
         }
         let isHealed = eventually(within: 60) {
             _ = try? V3JSONClient(port: server.port).put("other", "x")

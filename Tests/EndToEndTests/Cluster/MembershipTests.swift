@@ -80,8 +80,11 @@ struct MembershipTests {
         let members = try cluster(["a", "b", "c"], testDir)
         let dead = members[2]
         dead.kill()
-        let early = try Run(Program.client, ["--endpoints", members[0].clientURL, "member", "add", "d", "http://127.0.0.1:1"])
-        #expect(early.termination == .exit(1) && early.text.contains("to replace a dead one, remove it first"), "\(early.text)")
+        let early = try Run(
+            Program.client, ["--endpoints", members[0].clientURL, "member", "add", "d", "http://127.0.0.1:1"])
+        #expect(
+            early.termination == .exit(1) && early.text.contains("to replace a dead one, remove it first"),
+            "\(early.text)")
         #expect(try members[0].ctl("member", "remove", dead.id(listedBy: members[0])).succeeded)
         dead.deleteData()
         #expect(try members[0].ctl("member", "add", dead.name, dead.peerURL).succeeded)

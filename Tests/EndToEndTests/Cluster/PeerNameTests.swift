@@ -7,11 +7,15 @@ import Testing
     .enabled(if: NetworkNamespace.unavailableReason == nil, "\(NetworkNamespace.unavailableReason ?? "")"))
 struct PeerNameTests {
     /// Starts the first two members, whose ports are private to the namespace.
-    private func expectMajority(of hosts: [String], records: [String], scheme: String = "http", flags: [String] = []) throws {
+    private func expectMajority(of hosts: [String], records: [String], scheme: String = "http", flags: [String] = [])
+        throws
+    {
         let testDir = try TestDirectory()
         let network = try NetworkNamespace(addresses: ["10.77.0.1"], records: records, in: testDir)
         defer { withExtendedLifetime(network) {} }
-        if hosts[0].hasPrefix("[") { _ = try network.run("ip", ["address", "add", "fe80::1/64", "dev", "lo", "nodad"]) }
+        if hosts[0].hasPrefix("[") {
+            _ = try network.run("ip", ["address", "add", "fe80::1/64", "dev", "lo", "nodad"])
+        }
         let urls = hosts.enumerated().map { "\(scheme)://\($1):238\($0)" }
         let cluster = urls.enumerated().map { "m\($0)=\($1)" }.joined(separator: ",")
         let members = try (0..<2).map { number in
@@ -20,11 +24,14 @@ struct PeerNameTests {
                 Program.server,
                 [
                     "--name", "m\(number)", "--data-dir", testDir("m\(number)"), "--initial-cluster", cluster,
-                    "--initial-advertise-peer-urls", urls[number], "--listen-peer-urls", "\(scheme)://0.0.0.0:238\(number)",
+                    "--initial-advertise-peer-urls", urls[number], "--listen-peer-urls",
+                    "\(scheme)://0.0.0.0:238\(number)",
                     "--listen-client-urls", client, "--advertise-client-urls", client,
                 ] + flags, output: testDir("m\(number).log"))
         }
-        let isReady = eventually(within: 40) { members.allSatisfy { $0.text.contains("ready to serve client requests") } }
+        let isReady = eventually(within: 40) {
+            members.allSatisfy { $0.text.contains("ready to serve client requests") }
+        }
         #expect(isReady, "\(members[0].text)")
     }
 
@@ -39,11 +46,15 @@ struct PeerNameTests {
         let authority = try TestAuthority()
         try Files.write(Array(authority.certificate.utf8), to: files("ca.pem"))
         try authority.issue("peer", hosts: ["*.peers.test"]).write(to: files.path, as: "peer")
-        let pointers = ["a.clients.test", "a.peers.test", "a.metrics.test"].map { "--ptr-record=1.0.77.10.in-addr.arpa,\($0)" }
+        let pointers = ["a.clients.test", "a.peers.test", "a.metrics.test"].map {
+            "--ptr-record=1.0.77.10.in-addr.arpa,\($0)"
+        }
         try expectMajority(
-            of: ["a.peers.test", "b.peers.test"], records: ["--address=/peers.test/10.77.0.1"] + pointers, scheme: "https",
+            of: ["a.peers.test", "b.peers.test"], records: ["--address=/peers.test/10.77.0.1"] + pointers,
+            scheme: "https",
             flags: [
-                "--peer-cert-file", files("peer.pem"), "--peer-key-file", files("peer-key.pem"), "--peer-trusted-ca-file",
+                "--peer-cert-file", files("peer.pem"), "--peer-key-file", files("peer-key.pem"),
+                "--peer-trusted-ca-file",
                 files("ca.pem"), "--peer-client-cert-auth",
             ])
         withExtendedLifetime(files) {}

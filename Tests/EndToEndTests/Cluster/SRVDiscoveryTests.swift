@@ -29,7 +29,8 @@ struct SRVDiscoveryTests {
     }
 
     private func member(
-        _ number: Int, _ network: NetworkNamespace, in testDir: TestDirectory, scheme: String = "http", flags: [String] = []
+        _ number: Int, _ network: NetworkNamespace, in testDir: TestDirectory, scheme: String = "http",
+        flags: [String] = []
     ) throws -> Child {
         let host = "infra\(number).\(Self.domain)"
         return try network.spawn(
@@ -45,7 +46,8 @@ struct SRVDiscoveryTests {
     }
 
     private func awaitLog(_ text: String, from child: Child, within seconds: Double = 30) throws {
-        guard eventually(within: seconds, { child.text.contains(text) || child.termination != nil }), child.text.contains(text)
+        guard eventually(within: seconds, { child.text.contains(text) || child.termination != nil }),
+            child.text.contains(text)
         else {
             throw Failure("the process did not log '\(text)': \(child.text)")
         }
@@ -64,16 +66,20 @@ struct SRVDiscoveryTests {
         let testDir = try TestDirectory()
         let network = try network(in: testDir)
         var members = try startThreeMembers(network, in: testDir)
-        #expect(members[0].text.contains("got bootstrap from DNS for etcd-server at infra0=http://infra0.example.test:2380"))
+        #expect(
+            members[0].text.contains("got bootstrap from DNS for etcd-server at infra0=http://infra0.example.test:2380")
+        )
         let list = try network.run(
-            Program.client, ["--discovery-srv", Self.domain, "--insecure-discovery", "member", "list"], environment: Self.v2)
+            Program.client, ["--discovery-srv", Self.domain, "--insecure-discovery", "member", "list"],
+            environment: Self.v2)
         for number in 0..<3 {
             #expect(
                 list.text.contains("name=infra\(number) peerURLs=http://infra\(number).example.test:2380 clientURLs="),
                 "\(list.text)")
         }
         // Without `--insecure-discovery` the HTTP endpoints are ignored, and nothing listens on the default endpoints.
-        let rejected = try network.run(Program.client, ["--discovery-srv", Self.domain, "member", "list"], environment: Self.v2)
+        let rejected = try network.run(
+            Program.client, ["--discovery-srv", Self.domain, "member", "list"], environment: Self.v2)
         #expect(
             rejected.text.contains(#"ignoring discovered insecure endpoint "http://infra1.example.test.:2379""#)
                 && !rejected.succeeded)
@@ -104,7 +110,9 @@ struct SRVDiscoveryTests {
         #expect(members[1].text.contains("--discovery-srv ignored since a cluster has already been initialized"))
     }
 
-    @Test("With TLS, members, clients, a proxy and a gateway use the -ssl records, and a gateway skips untrusted endpoints")
+    @Test(
+        "With TLS, members, clients, a proxy and a gateway use the -ssl records, and a gateway skips untrusted endpoints"
+    )
     func sslRecordsAreUsedAndUntrustedEndpointsSkipped() throws {
         let testDir = try TestDirectory()
         let network = try network(in: testDir, service: "-ssl")
@@ -121,11 +129,14 @@ struct SRVDiscoveryTests {
         }
         let forPeers = pair("peer-") + ["--peer-client-cert-auth", "--peer-trusted-ca-file", ca]
         let members = try startThreeMembers(network, in: testDir, scheme: "https", flags: pair("") + forPeers)
-        #expect(members[0].text.contains("got bootstrap from DNS for etcd-server-ssl at infra0=https://infra0.example.test:2380"))
+        #expect(
+            members[0].text.contains(
+                "got bootstrap from DNS for etcd-server-ssl at infra0=https://infra0.example.test:2380"))
         let client = ["--discovery-srv", Self.domain, "--ca-file", ca]
         #expect(try network.run(Program.client, client + ["set", "/by", "name"]).text == "name\n")
         #expect(try network.run(Program.client, client + ["cluster-health"]).text.contains("cluster is healthy"))
-        let untrusting = try network.run(Program.client, ["--discovery-srv", Self.domain, "get", "/by"], environment: Self.v2)
+        let untrusting = try network.run(
+            Program.client, ["--discovery-srv", Self.domain, "get", "/by"], environment: Self.v2)
         #expect(
             !untrusting.succeeded && untrusting.text.contains("x509: certificate signed by unknown authority"),
             "\(untrusting.text)")
@@ -139,7 +150,9 @@ struct SRVDiscoveryTests {
             output: testDir("proxy.log"))
         try awaitLog("endpoints found", from: proxy)
         // The proxy and the gateway may pick a member that has not applied the write yet.
-        #expect(try network.run(Program.client, ["--no-sync", "get", "--quorum", "/by"], environment: Self.v2).text == "name\n")
+        #expect(
+            try network.run(Program.client, ["--no-sync", "get", "--quorum", "/by"], environment: Self.v2).text
+                == "name\n")
 
         let gateway = try network.spawn(
             Program.server, ["gateway", "start", "--discovery-srv", Self.domain, "--trusted-ca-file", ca],
@@ -148,7 +161,8 @@ struct SRVDiscoveryTests {
             "ready to proxy client requests to [infra0.example.test:2379 infra1.example.test:2379 infra2.example.test:2379]",
             from: gateway)
         let value = try network.run(
-            Program.client, ["--no-sync", "--endpoints", "https://127.0.0.1:23790", "--ca-file", ca, "get", "--quorum", "/by"],
+            Program.client,
+            ["--no-sync", "--endpoints", "https://127.0.0.1:23790", "--ca-file", ca, "get", "--quorum", "/by"],
             environment: Self.v2)
         #expect(value.text == "name\n", "\(value.text)")
         let distrustingGateway = try network.run(
@@ -160,7 +174,8 @@ struct SRVDiscoveryTests {
         #expect(distrustingGateway.termination == .exit(1))
         #expect(
             distrustingGateway.text.contains(
-                "skipping discovered endpoint https://infra1.example.test:2379: x509: certificate signed by unknown authority"),
+                "skipping discovered endpoint https://infra1.example.test:2379: x509: certificate signed by unknown authority"
+            ),
             "\(distrustingGateway.text)")
     }
 
@@ -170,9 +185,12 @@ struct SRVDiscoveryTests {
         let network = try network(in: testDir, service: "-prod", missing: 60)
         let members = try startThreeMembers(network, in: testDir, flags: ["--discovery-srv-name", "prod"])
         #expect(members[0].text.contains("skipping http://gone59.example.test:2380 from DNS for etcd-server-prod"))
-        #expect(members[2].text.contains("got bootstrap from DNS for etcd-server-prod at infra2=http://infra2.example.test:2380"))
+        #expect(
+            members[2].text.contains(
+                "got bootstrap from DNS for etcd-server-prod at infra2=http://infra2.example.test:2380"))
         let list = try network.run(
-            Program.client, ["--no-sync", "--endpoints", "http://\(address(1)):2379", "member", "list"], environment: Self.v2)
+            Program.client, ["--no-sync", "--endpoints", "http://\(address(1)):2379", "member", "list"],
+            environment: Self.v2)
         #expect(list.text.split(separator: "\n").count == 3, "\(list.text)")
     }
 
@@ -189,15 +207,18 @@ struct SRVDiscoveryTests {
                 ),
                 "\(none.text)")
         }
-        let other = try member(0, network, in: testDir, flags: ["--initial-advertise-peer-urls", "http://\(address(0)):2999"])
+        let other = try member(
+            0, network, in: testDir, flags: ["--initial-advertise-peer-urls", "http://\(address(0)):2999"])
         #expect(other.wait(seconds: 30) == .exit(1))
         #expect(
-            other.text.contains(#"error setting up initial cluster: cannot find local etcd member "infra0" in SRV records"#),
+            other.text.contains(
+                #"error setting up initial cluster: cannot find local etcd member "infra0" in SRV records"#),
             "\(other.text)")
         let client = try network.run(Program.client, ["--discovery-srv", "nowhere.test", "ls"])
         #expect(client.termination == .exit(1))
         #expect(
             client.text.contains(
-                "dns lookup errors: lookup _etcd-client-ssl._tcp.nowhere.test on 127.0.0.1:53: no such host and lookup"))
+                "dns lookup errors: lookup _etcd-client-ssl._tcp.nowhere.test on 127.0.0.1:53: no such host and lookup")
+        )
     }
 }

@@ -16,7 +16,8 @@ struct SickMemberTests {
     }
 
     private func expectSignsOfHang(on port: UInt16) throws {
-        #expect(try eventually(within: 40, pause: 0.25) { try HTTPClient(port: port).metric("etclite_write_stalled") == 1 })
+        #expect(
+            try eventually(within: 40, pause: 0.25) { try HTTPClient(port: port).metric("etclite_write_stalled") == 1 })
         #expect(
             try ["/health", "/readyz", "/livez", "/health?serializable=true"].map { try status($0, of: port) } == [
                 503, 503, 200, 200,
@@ -55,12 +56,15 @@ struct SickMemberTests {
         _ = try client.call("lock/lock", ["name": "bQ==", "lease": 8])
         let waiter = ConcurrentRequests()
         waiter.start("lock", sick.port) { [port = sick.port] _ in
-            try HTTPClient(port: port, timeoutSeconds: 300).request("POST", "/v3/lock/lock", json: #"{"name":"bQ==","lease":9}"#)
+            try HTTPClient(port: port, timeoutSeconds: 300).request(
+                "POST", "/v3/lock/lock", json: #"{"name":"bQ==","lease":9}"#)
         }
         #expect(try eventually { try V3JSONClient(port: sick.port).range("m/").states.count == 2 })
 
         try disks[slot].whileFrozen {
-            #expect(try client.call("lease/grant", ["ID": 1, "TTL": 5]) != nil && client.put("/lock", "held", lease: "1") != nil)
+            #expect(
+                try client.call("lease/grant", ["ID": 1, "TTL": 5]) != nil
+                    && client.put("/lock", "held", lease: "1") != nil)
             try sick.awaitLog("the disk of \(file) does not answer")
             try expectSignsOfHang(on: sick.port)
             #expect(eventually(within: 30) { others.contains(where: \.isLeader) })
@@ -72,7 +76,9 @@ struct SickMemberTests {
             try sick.awaitLog("this member is out of service", within: 60)
             #expect(try v2Watch.nextChunk() == nil && v3Watch.nextChunk()?.contains("no connection available") == true)
             #expect(eventually { sick.looksDead })
-            for (_, response) in try waiter.awaitResponses(within: 30) { #expect(response.status == 503, "\(response.text)") }
+            for (_, response) in try waiter.awaitResponses(within: 30) {
+                #expect(response.status == 503, "\(response.text)")
+            }
             #expect(throws: (any Error).self) { try reused.put("/during", "1") }
 
             #expect(try eventually(within: 40) { try client.range("/lock").states.isEmpty })
@@ -84,7 +90,8 @@ struct SickMemberTests {
             }
             #expect(
                 try eventually(within: 60, pause: 0.25) {
-                    try Program.etcliteutl("history", testDir("archive"), "--v3", "/archived").text.contains("while frozen")
+                    try Program.etcliteutl("history", testDir("archive"), "--v3", "/archived").text.contains(
+                        "while frozen")
                 })
         }
         try sick.awaitLog("this member has recovered", within: 60)
@@ -114,7 +121,9 @@ struct SickMemberTests {
             try expectSignsOfHang(on: follower.port)
             #expect(try client.range("/").states.count == 1)
             let other = try cluster["b"].client()
-            for _ in 0..<12 { #expect(try other.putWithoutEcho("/large", String(repeating: "v", count: 1_000_000)).isSuccess) }
+            for _ in 0..<12 {
+                #expect(try other.putWithoutEcho("/large", String(repeating: "v", count: 1_000_000)).isSuccess)
+            }
             #expect(eventually(within: 60) { follower.looksDead })
         }
         try follower.awaitLog("this member has recovered", within: 60)
@@ -212,7 +221,8 @@ struct SickMemberTests {
         }
         slow.kill()
         try slow.start()
-        let read = try V3JSONClient(port: slow.port).call("kv/range", ["key": V3JSONClient.base64("/5"), "serializable": true])
+        let read = try V3JSONClient(port: slow.port).call(
+            "kv/range", ["key": V3JSONClient.base64("/5"), "serializable": true])
         #expect(read?["kvs"] != nil)
         try cluster.stopAndExpectNoViolations()
     }
@@ -224,14 +234,18 @@ struct SickMemberTests {
         try cluster.start()
         let leader = try cluster.leader()
         // The syncs take longer than those of a disk that hangs alone may.
-        let delay = ["-f", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:delay_enter=2800000"]
+        let delay = [
+            "-f", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:delay_enter=2800000",
+        ]
         let tracers = try cluster.members.map { member in
             try Child("strace", delay + ["-p", "\(member.child?.pid ?? 0)"], output: testDir(member.name + ".strace"))
         }
         #expect(eventually { tracers.allSatisfy { $0.text.contains("attached") } })
         for member in cluster.members { #expect(try member.client().put("/key", "1").isSuccess) }
         #expect(leader.isLeader)
-        for member in cluster.members { #expect(!member.log.contains("does not answer") && !member.log.contains("lags far")) }
+        for member in cluster.members {
+            #expect(!member.log.contains("does not answer") && !member.log.contains("lags far"))
+        }
         leader.kill()
         #expect(eventually(within: 90) { cluster.followers(of: leader).contains(where: \.isLeader) })
         for tracer in tracers { tracer.kill() }

@@ -6,7 +6,8 @@ import Testing
 struct V3DiscoveryTests {
     private static let prefix = "/_etcd/registry/test"
     /// The programs that act as the discovery service.
-    private static let services = ["etclite"] + (Program.isInstalled("etcd") && Program.isInstalled("etcdctl") ? ["etcd"] : [])
+    private static let services =
+        ["etclite"] + (Program.isInstalled("etcd") && Program.isInstalled("etcdctl") ? ["etcd"] : [])
 
     private let testDir: TestDirectory
 
@@ -14,7 +15,8 @@ struct V3DiscoveryTests {
 
     private func startService(_ program: String = "etclite", size: String?) throws -> ManualMember {
         let service = try ManualMember("service", in: testDir)
-        try service.spawn(bootstrapFlags: ["--initial-cluster", "service=\(service.peerURL)"], program: Self.path(program))
+        try service.spawn(
+            bootstrapFlags: ["--initial-cluster", "service=\(service.peerURL)"], program: Self.path(program))
         try service.awaitReady()
         if let size { try put("/_config/size", size, on: service) }
         return service
@@ -26,7 +28,9 @@ struct V3DiscoveryTests {
         try #require(eventually { (try? V3JSONClient(port: service.port).put(Self.prefix + key, value)) != nil })
     }
 
-    private func flags(_ endpoints: String) -> [String] { ["--discovery-token", "test", "--discovery-endpoints", endpoints] }
+    private func flags(_ endpoints: String) -> [String] {
+        ["--discovery-token", "test", "--discovery-endpoints", endpoints]
+    }
 
     @Test("Members bootstrap across a restart and a dead endpoint, and one too many exits", arguments: services)
     func membersBootstrap(service program: String) throws {
@@ -67,7 +71,10 @@ struct V3DiscoveryTests {
         try member.spawn([member], token: "test")
         try member.awaitReady()
         func identity() throws -> [String?] {
-            [try member.id(listedBy: member), try member.client().request("GET", "/v2/members").headers["x-etcd-cluster-id"]]
+            [
+                try member.id(listedBy: member),
+                try member.client().request("GET", "/v2/members").headers["x-etcd-cluster-id"],
+            ]
         }
         let expected = try identity()
         member.kill()
@@ -134,7 +141,8 @@ struct V3DiscoveryTests {
             try member.awaitLog("retrying in", within: 60)
             member.kill()
         }
-        try member.spawn(bootstrapFlags: flags + ["--discovery-insecure-skip-tls-verify", "--discovery-password", "wrong"])
+        try member.spawn(
+            bootstrapFlags: flags + ["--discovery-insecure-skip-tls-verify", "--discovery-password", "wrong"])
         try member.awaitLog("check --discovery-user and --discovery-password", within: 60)
         #expect(try member.awaitTermination() == .exit(1))
         try member.spawn(bootstrapFlags: flags + trust + ["--discovery-password", "s3cret"])

@@ -1,7 +1,8 @@
 import Foundation
 import Testing
 
-/// "A trial with Events" in docs/migration.md. The release test of the image runs its commands, with TLS and the way back.
+/// "A trial with Events" in docs/migration.md. The release test of the image runs its commands, with TLS and the way
+/// back.
 @Suite(
     "A trial with Events", .blocking,
     .enabled(if: ControlPlane.isAvailable && Program.isInstalled("etcd"), "needs Kubernetes and etcd"))
@@ -20,10 +21,13 @@ struct EventsTrialTests {
         func hasEvent(of name: String) -> Bool {
             (try? kubernetes.names("events.events.k8s.io"))?.contains { $0.contains(name) } == true
         }
-        func keys(in store: ManualMember) throws -> [String] { try V3JSONClient(port: store.port).range("/").states.map(\.key) }
+        func keys(in store: ManualMember) throws -> [String] {
+            try V3JSONClient(port: store.port).range("/").states.map(\.key)
+        }
 
         try #require(try kubernetes.kubectl("create", "deployment", "before", "--image=web").succeeded)
-        try #require(eventually(within: 180, pause: ControlPlane.pollSeconds) { hasEvent(of: "before") }, "\(kubernetes.log)")
+        try #require(
+            eventually(within: 180, pause: ControlPlane.pollSeconds) { hasEvent(of: "before") }, "\(kubernetes.log)")
         events.kill()
         try kubernetes.create("ConfigMap", ["meanwhile"])
         #expect(
@@ -32,14 +36,17 @@ struct EventsTrialTests {
             })
         try events.spawn([events])
         try events.awaitReady()
-        try #require(eventually(within: 180, pause: ControlPlane.pollSeconds) { hasEvent(of: "before") }, "\(kubernetes.log)")
+        try #require(
+            eventually(within: 180, pause: ControlPlane.pollSeconds) { hasEvent(of: "before") }, "\(kubernetes.log)")
         try #require(try kubernetes.kubectl("create", "deployment", "after", "--image=web").succeeded)
-        try #require(eventually(within: 180, pause: ControlPlane.pollSeconds) { hasEvent(of: "after") }, "\(kubernetes.log)")
+        try #require(
+            eventually(within: 180, pause: ControlPlane.pollSeconds) { hasEvent(of: "after") }, "\(kubernetes.log)")
 
         let ours = try keys(in: events)
         let theirs = try keys(in: etcd)
         #expect(ours.count >= 2 && ours.allSatisfy { $0.hasPrefix("/registry/events/") }, "\(ours)")
         #expect(
-            theirs.contains("/registry/configmaps/default/meanwhile") && !theirs.contains { $0.hasPrefix("/registry/events/") })
+            theirs.contains("/registry/configmaps/default/meanwhile")
+                && !theirs.contains { $0.hasPrefix("/registry/events/") })
     }
 }

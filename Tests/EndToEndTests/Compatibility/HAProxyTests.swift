@@ -50,11 +50,14 @@ struct HAProxyTests {
         for (option, version) in [("--http1.1", "1.1"), ("--http2", "2")] {
             let body = #"{"key":"aw==","value":"\#(Data("over-\(version)".utf8).base64EncodedString())"}"#
             let run = try Run(
-                "curl", ["-sSf", "-m", "30", option, "--cacert", ca, "-w", " %{http_version}", "-d", body, url + "/v3/kv/put"])
+                "curl",
+                ["-sSf", "-m", "30", option, "--cacert", ca, "-w", " %{http_version}", "-d", body, url + "/v3/kv/put"])
             #expect(run.text.contains("revision") && run.text.hasSuffix(" " + version), "\(run.text)")
             #expect(eventually(within: 60) { watch.text.contains("over-\(version)") }, "\(watch.text)")
         }
         // A gRPC error has no message body, only trailers.
-        #expect(try Run("etcdctl", etcdctl + ["get", "--rev=100", "k"]).text.contains("required revision is a future revision"))
+        #expect(
+            try Run("etcdctl", etcdctl + ["get", "--rev=100", "k"]).text.contains(
+                "required revision is a future revision"))
     }
 }

@@ -11,7 +11,8 @@ struct KubernetesAccidentTests {
     /// `tools/release` runs them all.
     private let scenarios =
         ["helm:finished", "namespace:stopping"]
-        + (Soak.isEnabled ? ["files:begun", "helm:begun", "files:finished", "namespace:begun", "namespace:finished"] : [])
+        + (Soak.isEnabled
+            ? ["files:begun", "helm:begun", "files:finished", "namespace:begun", "namespace:finished"] : [])
 
     @Test func oneCommandMakesTheWorkloadsRunAgain() throws {
         let store = try RevertFixture()
@@ -20,8 +21,10 @@ struct KubernetesAccidentTests {
         try kubernetes.startControllers(flags: ["--leader-elect=false", "--controllers=*,-nodelifecycle"])
         var environment = kubernetes.runbookVariables
         let programs = URL(fileURLWithPath: Program.client).deletingLastPathComponent().path
-        environment["PATH"] = [programs, environment["PATH"], ProcessInfo.processInfo.environment["PATH"]].compactMap { $0 }
-            .joined(separator: ":")
+        environment["PATH"] = [programs, environment["PATH"], ProcessInfo.processInfo.environment["PATH"]].compactMap {
+            $0
+        }
+        .joined(separator: ":")
         environment["ETCDCTL_ENDPOINTS"] = "127.0.0.1:\(store.server.port)"
         environment["ETCDCTL_COMMAND_TIMEOUT"] = "60s"
         environment["TMPDIR"] = store.testDir(".")

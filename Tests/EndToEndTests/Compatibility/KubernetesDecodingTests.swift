@@ -6,19 +6,22 @@ import Testing
 
 @Suite(
     "Decoding the objects of a real cluster", .blocking,
-    .enabled(if: ControlPlane.isAvailable, "needs kube-apiserver and kubectl, which tools/setup installs with micromamba"))
+    .enabled(
+        if: ControlPlane.isAvailable, "needs kube-apiserver and kubectl, which tools/setup installs with micromamba"))
 struct KubernetesDecodingTests {
     private let store: RevertFixture
     private let kubernetes: ControlPlane
 
     init() throws {
         store = try RevertFixture()
-        kubernetes = try ControlPlane(in: store.testDir, store: [store.server.port], flags: ["--etcd-compaction-interval=0"])
+        kubernetes = try ControlPlane(
+            in: store.testDir, store: [store.server.port], flags: ["--etcd-compaction-interval=0"])
     }
 
     @Test func yamlOfEveryObjectEqualsKubectlsAsData() throws {
         try createObjects()
-        let resources = try kubectl("api-resources", "--verbs=watch", "-o", "name").split(separator: "\n").joined(separator: ",")
+        let resources = try kubectl("api-resources", "--verbs=watch", "-o", "name").split(separator: "\n").joined(
+            separator: ",")
         let served = try documents(kubectl("get", resources, "-A", "-o", "json", "--show-managed-fields"))
             .flatMap { $0.member("items")?.elements ?? [] }
             // The same objects as the core events, converted.
@@ -28,7 +31,8 @@ struct KubernetesDecodingTests {
 
         // kubectl parses our YAML, and prints it in the same way as the served objects.
         let file = store.testDir("decoded.yaml")
-        try Files.write(Array(try served.map { try storedYAML(of: $0) + "\n" }.joined(separator: "---\n").utf8), to: file)
+        try Files.write(
+            Array(try served.map { try storedYAML(of: $0) + "\n" }.joined(separator: "---\n").utf8), to: file)
         let decoded = try documents(
             kubectl("patch", "--local", "-f", file, "--type=merge", "-p", "{}", "-o", "json", "--show-managed-fields"))
         try #require(decoded.count == served.count)
@@ -52,10 +56,12 @@ struct KubernetesDecodingTests {
             try eventually(within: 180, pause: ControlPlane.pollSeconds) {
                 try kubernetes.names("serviceaccounts").contains("serviceaccount/default")
             })
-        try kubectl("apply", "--validate=false", "-f", Repository.root + "/Tests/EndToEndTests/Clients/kubernetes-kinds.yaml")
+        try kubectl(
+            "apply", "--validate=false", "-f", Repository.root + "/Tests/EndToEndTests/Clients/kubernetes-kinds.yaml")
         let texts = Self.ambiguousStrings
         let widget: JSONValue = [
-            "apiVersion": "example.com/v1", "kind": "Widget", "metadata": ["name": "strings"] as JSONValue, "list": texts,
+            "apiVersion": "example.com/v1", "kind": "Widget", "metadata": ["name": "strings"] as JSONValue,
+            "list": texts,
             "map": JSONValue.object(texts.map { (Array($0.utf8), JSONValue($0)) }),
         ]
         let path = "/apis/example.com/v1/namespaces/default/widgets"
@@ -66,7 +72,9 @@ struct KubernetesDecodingTests {
                 try kubernetes.kubectl("create", "--raw", path, "-f", file).succeeded
             })
         for resource in ["controllerrevisions", "replicasets"] {
-            try #require(try eventually(within: 180, pause: ControlPlane.pollSeconds) { try !kubernetes.names(resource).isEmpty })
+            try #require(
+                try eventually(within: 180, pause: ControlPlane.pollSeconds) { try !kubernetes.names(resource).isEmpty }
+            )
         }
     }
 
@@ -74,9 +82,12 @@ struct KubernetesDecodingTests {
     private static var ambiguousStrings: [String] {
         let fragments = ["", "a", "1", "e", ".", "-", ":", "#", " ", "\n", "\t"]
         let chosen = [
-            "y", "No", "ON", "null", "~", "<<", "=", "0x1F", "0o7", "0b1", "1_000", "1e+3", ".inf", "2026-01-02", "1:30", "0x1p3",
-            "2026-01-02 03:04:05", "1.2.3.4", "100m", "*a", "&a", "!a", "[a]", "{a}", "'", "\"\\", "a\r\nb", "a\n---\nb\n", "é😀",
-            "a\n\u{85}", "\u{feff}", "\u{ffff}", "\u{e0001}", "\u{0}\u{1b}", "a\n\n b\n \n", String(repeating: "k", count: 1100),
+            "y", "No", "ON", "null", "~", "<<", "=", "0x1F", "0o7", "0b1", "1_000", "1e+3", ".inf", "2026-01-02",
+            "1:30", "0x1p3",
+            "2026-01-02 03:04:05", "1.2.3.4", "100m", "*a", "&a", "!a", "[a]", "{a}", "'", "\"\\", "a\r\nb",
+            "a\n---\nb\n", "é😀",
+            "a\n\u{85}", "\u{feff}", "\u{ffff}", "\u{e0001}", "\u{0}\u{1b}", "a\n\n b\n \n",
+            String(repeating: "k", count: 1100),
         ]
         let pairs = fragments.flatMap { first in fragments.map { first + $0 } }
         return Set(chosen + pairs.flatMap { pair in fragments.map { pair + $0 } }).sorted()
@@ -85,7 +96,8 @@ struct KubernetesDecodingTests {
     private func key(of object: JSONValue) -> ObjectKey {
         let kind = (object.member("kind")?.scalarText ?? "").lowercased()
         let groups = [
-            "widget": "example.com", "customresourcedefinition": "apiextensions.k8s.io", "apiservice": "apiregistration.k8s.io",
+            "widget": "example.com", "customresourcedefinition": "apiextensions.k8s.io",
+            "apiservice": "apiregistration.k8s.io",
         ]
         let plural = (kind + "s").replacing(/ys$/, with: "ies").replacing(/sss$/, with: "sses")
         return ObjectKey(
@@ -99,8 +111,10 @@ struct KubernetesDecodingTests {
         let key = key(of: object)
         let revision = object.member("metadata", "resourceVersion")?.scalarText ?? ""
         #expect(ObjectKey(key.bytes()) == key)
-        let response = try store.v3.call("kv/range", ["key": Data(key.bytes()).base64EncodedString(), "revision": revision])
-        guard let state = (response?["kvs"] as? [[String: String]])?.first, let value = Data(base64Encoded: state["value"] ?? ""),
+        let response = try store.v3.call(
+            "kv/range", ["key": Data(key.bytes()).base64EncodedString(), "revision": revision])
+        guard let state = (response?["kvs"] as? [[String: String]])?.first,
+            let value = Data(base64Encoded: state["value"] ?? ""),
             let decoded = KubernetesObject(
                 Array(value), modRevision: Int64(state["mod_revision"] ?? ""),
                 options: .init(showsSecrets: true, showsManagedFields: true))

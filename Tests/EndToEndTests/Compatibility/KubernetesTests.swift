@@ -5,7 +5,8 @@ import Testing
 /// Runs the real kube-apiserver, which `V3ClientLibraryTests` only simulates.
 @Suite(
     "Kubernetes", .blocking,
-    .enabled(if: ControlPlane.isAvailable, "needs kube-apiserver and kubectl, which tools/setup installs with micromamba"))
+    .enabled(
+        if: ControlPlane.isAvailable, "needs kube-apiserver and kubectl, which tools/setup installs with micromamba"))
 struct KubernetesTests {
     @Test(
         "The API server and controllers run on etclite, and survive a kill of the leader",
@@ -44,22 +45,30 @@ struct KubernetesTests {
         #expect(
             try eventually(within: 180, pause: ControlPlane.pollSeconds) {
                 tries += 1
-                return try kubernetes.kubectl("label", "--overwrite", "namespace", "default", "tries=\(tries)").succeeded
+                return try kubernetes.kubectl("label", "--overwrite", "namespace", "default", "tries=\(tries)")
+                    .succeeded
             }, "\(kubernetes.log)")
         try kubernetes.create("ConfigMap", (created + 100..<created + 200).map { "c\($0)" })
-        #expect(eventually(within: 90) { seen().count >= before + 200 }, "\(seen().count) of \(before + 200): \(kubernetes.log)")
+        #expect(
+            eventually(within: 90) { seen().count >= before + 200 },
+            "\(seen().count) of \(before + 200): \(kubernetes.log)")
         #expect(Set(seen()).count == seen().count, "an event was delivered twice")
 
         // A paginated list reads one revision, and an update with a stale resource version is rejected.
         #expect(
-            try kubernetes.names("configmaps", "--chunk-size=17").filter { $0.hasPrefix("configmap/c") }.count == created + 200)
+            try kubernetes.names("configmaps", "--chunk-size=17").filter { $0.hasPrefix("configmap/c") }.count
+                == created + 200)
         let stale = #"{"metadata":{"resourceVersion":"1"},"data":{"name":"late"}}"#
-        #expect(try kubernetes.kubectl("patch", "configmap", "c0", "-p", stale).text.contains("the object has been modified"))
+        #expect(
+            try kubernetes.kubectl("patch", "configmap", "c0", "-p", stale).text.contains(
+                "the object has been modified"))
 
         // Deleting the deployment garbage-collects its replica sets and pods.
         #expect(try kubernetes.kubectl("delete", "deployment", "web").succeeded)
         #expect(
-            try eventually(within: 180, pause: ControlPlane.pollSeconds) { try kubernetes.names("pods,replicasets").isEmpty },
+            try eventually(within: 180, pause: ControlPlane.pollSeconds) {
+                try kubernetes.names("pods,replicasets").isEmpty
+            },
             "\(kubernetes.log)")
     }
 }

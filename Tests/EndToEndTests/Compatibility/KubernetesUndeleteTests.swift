@@ -2,10 +2,12 @@ import Foundation
 import TestSupport
 import Testing
 
-/// All scenarios share one control plane, and their deletions overlap, so each undelete must also tell its own from the others.
+/// All scenarios share one control plane, and their deletions overlap, so each undelete must also tell its own from the
+/// others.
 @Suite(
     "Undelete under Kubernetes' controllers", .blocking, .serialized,
-    .enabled(if: ControlPlane.isAvailable, "needs kube-apiserver and kubectl, which tools/setup installs with micromamba"))
+    .enabled(
+        if: ControlPlane.isAvailable, "needs kube-apiserver and kubectl, which tools/setup installs with micromamba"))
 struct KubernetesUndeleteTests {
     @Test func deletedObjectsReturnAndStayOnEtclite() throws {
         let store = try RevertFixture()
@@ -24,7 +26,9 @@ struct KubernetesUndeleteTests {
         let recorder = try Child(
             Program.offlineTool, ["record", "--endpoints", etcd.clientURL] + flags, output: testDir("recorder.log"))
         try UndeleteRehearsal(in: testDir, port: etcd.port, source: testDir("recording")).run { revision in
-            func recorded() -> Double { (try? MetricsPage(port: metricsPort))?.values["etclite_recorder_revision"] ?? 0 }
+            func recorded() -> Double {
+                (try? MetricsPage(port: metricsPort))?.values["etclite_recorder_revision"] ?? 0
+            }
             try #require(eventually(within: 90) { recorded() >= Double(revision) }, "\(recorder.text)")
         }
         withExtendedLifetime(etcd) {}
@@ -50,7 +54,9 @@ private final class UndeleteRehearsal {
         self.testDir = testDir
         self.source = source
         store = V3JSONClient(port: port)
-        environment = ["ETCDCTL_ENDPOINTS": "127.0.0.1:\(port)", "ETCDCTL_COMMAND_TIMEOUT": "60s", "TMPDIR": testDir(".")]
+        environment = [
+            "ETCDCTL_ENDPOINTS": "127.0.0.1:\(port)", "ETCDCTL_COMMAND_TIMEOUT": "60s", "TMPDIR": testDir("."),
+        ]
         try Runbook("encrypt-kubernetes-secrets", in: testDir).run("1.", ["ENCRYPTION": testDir("encryption.yaml")])
         kubernetes = try ControlPlane(
             in: testDir, store: [port], flags: ["--encryption-provider-config=" + testDir("encryption.yaml")],
@@ -101,7 +107,10 @@ private final class UndeleteRehearsal {
                  spec: {group: example.com, scope: Namespaced, names: {kind: \(kind), plural: \(kind.lowercased())s}, versions: [{name: v1,
                  served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}}
                 """
-            } + (Self.namespaces + ["other", "pg", "apps"]).map { "{apiVersion: v1, kind: Namespace, metadata: {name: \($0)}}" })
+            }
+                + (Self.namespaces + ["other", "pg", "apps"]).map {
+                    "{apiVersion: v1, kind: Namespace, metadata: {name: \($0)}}"
+                })
         try wait { try kubernetes.kubectl("get", "databases,caches").succeeded }
         // A garbage collector that starts now knows the CRDs at once.
         try kubernetes.startControllers(flags: ["--leader-elect=false", "--kube-api-qps=200", "--kube-api-burst=200"])
@@ -129,7 +138,8 @@ private final class UndeleteRehearsal {
         try create(["{apiVersion: v1, kind: ConfigMap, metadata: {name: nested, namespace: shop, \(owners)}}"])
         try createDatabases((0..<Self.databaseCount).map { "db\($0)" })
         try wait {
-            try count("pods/") == 5 * 4 + 3 * 3 && count("controllerrevisions/") == 4 * 2 && count("endpointslices/shop/") == 1
+            try count("pods/") == 5 * 4 + 3 * 3 && count("controllerrevisions/") == 4 * 2
+                && count("endpointslices/shop/") == 1
         }
         try awaitGarbageCollector()
     }
@@ -138,7 +148,9 @@ private final class UndeleteRehearsal {
         try kubectl("delete -n shop configmap obsolete")
         try kubectl("delete --wait=false namespace " + Self.namespaces.joined(separator: " "))
         try kubectl("delete -n other rolebinding reader")
-        for policy in Self.policies { try kubectl("delete --wait=false -n apps deployment \(policy) --cascade=\(policy)") }
+        for policy in Self.policies {
+            try kubectl("delete --wait=false -n apps deployment \(policy) --cascade=\(policy)")
+        }
         try kubectl("delete --wait=false crd databases.example.com")
         let gone = [
             "namespaces/shop", "namespaces/vault", "configmaps/pg/db", "deployments/apps/", "pods/apps/background",
@@ -168,7 +180,8 @@ private final class UndeleteRehearsal {
         try runbook.run(
             source == nil ? "Kubernetes objects" : "Kubernetes on etcd",
             ["SELECTION": "namespace shop --wait 10s", "SOURCE": source ?? ""])
-        #expect(try kube("undelete namespace vault --yes --wait 1s").contains("login -n vault  WARNING: encrypted at rest"))
+        #expect(
+            try kube("undelete namespace vault --yes --wait 1s").contains("login -n vault  WARNING: encrypted at rest"))
 
         // The first run is killed after it has rescued the namespace, and before it has written the contents.
         let interrupted = try start("undelete namespace held --yes", failpoint: "undelete.after-stage")
@@ -198,11 +211,13 @@ private final class UndeleteRehearsal {
             })
     }
 
-    /// The objects by kind and name, each with all but the fields that its controller rewrites. Those that controllers make
-    /// again are only counted.
+    /// The objects by kind and name, each with all but the fields that its controller rewrites. Those that controllers
+    /// make again are only counted.
     private func objects() throws -> [String: String] {
-        let text = try kubectl("get -A -o json " + Self.resources).split(separator: "\n").filter { !$0.hasPrefix("Warning:") }
-            .joined()
+        let text = try kubectl("get -A -o json " + Self.resources).split(separator: "\n").filter {
+            !$0.hasPrefix("Warning:")
+        }
+        .joined()
         let list = try JSONSerialization.jsonObject(with: Data(text.utf8)) as? [String: Any]
         var objects: [String: String] = [:]
         for var item in try #require(list?["items"] as? [[String: Any]]) {
@@ -210,7 +225,8 @@ private final class UndeleteRehearsal {
             let kind = item["kind"] as? String ?? ""
             let name = metadata["name"] as? String ?? ""
             if ["Pod", "Endpoints"].contains(kind) || ["kube-root-ca.crt", "default"].contains(name) {
-                objects["\(kind) \(metadata["namespace"] ?? "")/\(metadata["generateName"] ?? name)", default: ""] += "one "
+                objects["\(kind) \(metadata["namespace"] ?? "")/\(metadata["generateName"] ?? name)", default: ""] +=
+                    "one "
                 continue
             }
             metadata["resourceVersion"] = nil

@@ -6,7 +6,8 @@ import Testing
 /// Patroni and PostgreSQL on the v2 API of a three-member cluster that requires client certificates and a user.
 @Suite(
     "Patroni", .blocking,
-    .enabled(if: PatroniNode.isAvailable && Program.isInstalled("curl"), "needs patroni, python3-etcd, postgresql and curl"))
+    .enabled(
+        if: PatroniNode.isAvailable && Program.isInstalled("curl"), "needs patroni, python3-etcd, postgresql and curl"))
 struct PatroniTests {
     private let testDir: TestDirectory
     private let authority: TestAuthority
@@ -28,12 +29,18 @@ struct PatroniTests {
     private func enableAuth() throws {
         for (path, json) in [
             ("users/root", #"{"user":"root","password":"r"}"#),
-            ("roles/service", #"{"role":"service","permissions":{"kv":{"read":["/service/*"],"write":["/service/*"]}}}"#),
-            ("users/patroni", #"{"user":"patroni","password":"p","roles":["service"]}"#), ("roles/guest", #"{"role":"guest"}"#),
+            (
+                "roles/service",
+                #"{"role":"service","permissions":{"kv":{"read":["/service/*"],"write":["/service/*"]}}}"#
+            ),
+            ("users/patroni", #"{"user":"patroni","password":"p","roles":["service"]}"#),
+            ("roles/guest", #"{"role":"guest"}"#),
             ("enable", ""),
         ] {
-            let status = try members[0].curl("/v2/auth/" + path, ["-XPUT", "-d", json, "-o", "/dev/null", "-w", "%{http_code}"])
-                .text
+            let status = try members[0].curl(
+                "/v2/auth/" + path, ["-XPUT", "-d", json, "-o", "/dev/null", "-w", "%{http_code}"]
+            )
+            .text
             #expect(status == "200" || status == "201", "\(path): \(status)")
         }
     }
@@ -44,10 +51,13 @@ struct PatroniTests {
     }
 
     private func awaitLeader(_ name: String, from member: EncryptedMember? = nil, _ nodes: [PatroniNode]) throws {
-        guard try eventually(within: 90, pause: PatroniNode.pollSeconds, { try node("leader", from: member)?.value == name })
+        guard
+            try eventually(
+                within: 90, pause: PatroniNode.pollSeconds, { try node("leader", from: member)?.value == name })
         else {
             throw Failure(
-                "\(name) did not become leader:\n" + nodes.map { "\($0.name): \($0.log.suffix(3000))" }.joined(separator: "\n"))
+                "\(name) did not become leader:\n"
+                    + nodes.map { "\($0.name): \($0.log.suffix(3000))" }.joined(separator: "\n"))
         }
     }
 
@@ -122,7 +132,9 @@ struct PatroniTests {
         try awaitLeader("one", nodes)
         #expect(try node("leader")?.createdIndex ?? 0 > last.modifiedIndex ?? 0)
         #expect(
-            try eventually(within: 60, pause: PatroniNode.pollSeconds) { try one.query("select pg_is_in_recovery()") == "f" },
+            try eventually(within: 60, pause: PatroniNode.pollSeconds) {
+                try one.query("select pg_is_in_recovery()") == "f"
+            },
             "\(one.log.suffix(3000))")
     }
 }
@@ -149,7 +161,8 @@ struct PatroniV3Tests {
             return nil
         }
         func awaitLeader(_ name: String) throws {
-            guard try eventually(within: 90, pause: PatroniNode.pollSeconds, { try keyState("leader")?.value == name }) else {
+            guard try eventually(within: 90, pause: PatroniNode.pollSeconds, { try keyState("leader")?.value == name })
+            else {
                 throw Failure("\(name) did not become leader: \(one.log.suffix(3000))\n\(two.log.suffix(3000))")
             }
         }
@@ -196,12 +209,16 @@ struct PatroniV3Tests {
         two.kill()
         try awaitLeader("one")
         #expect(
-            try eventually(within: 60, pause: PatroniNode.pollSeconds) { try one.query("select pg_is_in_recovery()") == "f" },
+            try eventually(within: 60, pause: PatroniNode.pollSeconds) {
+                try one.query("select pg_is_in_recovery()") == "f"
+            },
             "\(one.log.suffix(3000))")
     }
 }
 
-@Suite("Patroni, frozen leader", .blocking, .enabled(if: PatroniNode.isAvailable, "needs patroni, python3-etcd and postgresql"))
+@Suite(
+    "Patroni, frozen leader", .blocking,
+    .enabled(if: PatroniNode.isAvailable, "needs patroni, python3-etcd and postgresql"))
 struct PatroniFrozenLeaderTests {
     @Test(arguments: ["etcd", "etcd3"])
     func replicaThatUsesTheFrozenLeaderIsPromoted(api: String) throws {
@@ -215,10 +232,13 @@ struct PatroniFrozenLeaderTests {
         let replica = try PatroniNode("two", in: testDir, api: api, etcd: etcd)
         try primary.start()
         try #require(
-            try eventually(within: 90, pause: PatroniNode.pollSeconds) { try primary.query("select pg_is_in_recovery()") == "f" },
+            try eventually(within: 90, pause: PatroniNode.pollSeconds) {
+                try primary.query("select pg_is_in_recovery()") == "f"
+            },
             "\(primary.log)")
         try replica.start()
-        try #require(eventually(within: 90) { replica.log.contains("a secondary, and following a leader") }, "\(replica.log)")
+        try #require(
+            eventually(within: 90) { replica.log.contains("a secondary, and following a leader") }, "\(replica.log)")
 
         let port = replica.log.matches(of: /Selected new etcd server \S+:(\d+)/).last.flatMap { UInt16($0.1) }
         let used = try #require(cluster.members.first { $0.port == port }, "\(replica.log)")

@@ -2,7 +2,8 @@ import Foundation
 import TestCertificates
 import Testing
 
-/// Debian's python-etcd with client certificates and users. `Clients/python-etcd.txt` is its output against etcd 3.4.23.
+/// Debian's python-etcd with client certificates and users. `Clients/python-etcd.txt` is its output against etcd
+/// 3.4.23.
 @Suite("python-etcd", .blocking, .enabled(if: Program.python.has("etcd"), "needs python3-etcd"))
 struct PythonClientTests {
     private static let clients = Repository.endToEndTests + "/Clients/"

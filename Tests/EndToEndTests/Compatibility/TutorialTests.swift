@@ -18,7 +18,8 @@ struct TutorialTests {
         let next = try cluster.leader()
         let new = try next.id()
         for text in [
-            "peer \(old) became inactive", "\(new) is starting a new election at term ", "\(new) became candidate at term ",
+            "peer \(old) became inactive", "\(new) is starting a new election at term ",
+            "\(new) became candidate at term ",
             "\(new) became leader at term ",
             "raft.node: \(new) lost leader \(old) at term ", "raft.node: \(new) elected leader \(new) at term ",
         ] { try next.awaitLog(text) }
@@ -35,7 +36,9 @@ struct TutorialTests {
         let health = try Run(Program.client, client + ["cluster-health"])
         #expect(
             health.termination == .exit(5)
-                && health.text.contains("member \(old) is unreachable: [http://127.0.0.1:\(leader.port)] are all unreachable"))
+                && health.text.contains(
+                    "member \(old) is unreachable: [http://127.0.0.1:\(leader.port)] are all unreachable")
+        )
         #expect(health.text.hasSuffix("cluster is degraded\n"))
     }
 
@@ -55,7 +58,9 @@ struct TutorialTests {
     func clientFindsServerOnDefaultPorts() throws {
         let testDir = try TestDirectory()
         let network = try NetworkNamespace(addresses: [], records: [], in: testDir)
-        func set(_ value: String) throws -> String { try network.run(Program.client, patience + ["set", "test", value]).text }
+        func set(_ value: String) throws -> String {
+            try network.run(Program.client, patience + ["set", "test", value]).text
+        }
         func serve(_ flags: [String], _ name: String) throws -> Child {
             // Use a separate working directory, because the server creates `default.etcd` in it.
             let workingDirectory = testDir(name)
@@ -66,14 +71,20 @@ struct TutorialTests {
         }
         let plain = try serve([], "plain")
         #expect(
-            eventually(within: Server.startSeconds) { plain.text.contains("ready to serve client requests") }, "\(plain.text)")
+            eventually(within: Server.startSeconds) { plain.text.contains("ready to serve client requests") },
+            "\(plain.text)")
         #expect(try set("hello world") == "hello world\n")
         #expect(Files.names(testDir("plain")) == ["default.etcd"])
         plain.kill()
         let old = try serve(
-            ["-addr", "127.0.0.1:4001", "-peer-addr", "127.0.0.1:7001", "-name", "machine1", "-data-dir", "machines/machine1"],
+            [
+                "-addr", "127.0.0.1:4001", "-peer-addr", "127.0.0.1:7001", "-name", "machine1", "-data-dir",
+                "machines/machine1",
+            ],
             "old")
-        #expect(eventually(within: Server.startSeconds) { old.text.contains("ready to serve client requests") }, "\(old.text)")
+        #expect(
+            eventually(within: Server.startSeconds) { old.text.contains("ready to serve client requests") },
+            "\(old.text)")
         #expect(try set("hoge") == "hoge\n")
         #expect(try network.run(Program.client, ["get", "test"]).text.hasSuffix("\nhoge\n"))
         #expect(try network.run("curl", ["-sS", "http://127.0.0.1:4001/v2/machines"]).text == "http://127.0.0.1:4001")

@@ -7,7 +7,8 @@ private let python = Repository.root + "/.build-clients/bin/python3"
 
 private func hasPythonModule(_ module: String) -> Bool {
     // etcd3's generated messages are too old for the native backend of current protobuf releases.
-    (try? Run(python, ["-c", "import \(module)"], environment: ["PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION": "python"]))?.succeeded
+    (try? Run(python, ["-c", "import \(module)"], environment: ["PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION": "python"]))?
+        .succeeded
         ?? false
 }
 
@@ -17,7 +18,8 @@ private let hasCurlWithHTTP2 = (try? Run("curl", ["--version"]))?.text.contains(
 /// except for what 3.7 has changed: the fields of Status, and AuthStatus without a user.
 @Suite("v3 client libraries", .blocking)
 struct V3ClientLibraryTests {
-    private func runScript(_ script: String, on members: [String], flags: [String] = [], seconds: Double) throws -> Run {
+    private func runScript(_ script: String, on members: [String], flags: [String] = [], seconds: Double) throws -> Run
+    {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(members, in: testDir, flags: flags)
         try cluster.start()
@@ -29,13 +31,15 @@ struct V3ClientLibraryTests {
 
     private func expectRecordedOutput(_ name: String) throws {
         let run = try runScript(name + ".py", on: ["m"], seconds: 120)
-        let expected = String(decoding: try Files.read(Repository.endToEndTests + "/Clients/" + name + ".txt"), as: UTF8.self)
+        let expected = String(
+            decoding: try Files.read(Repository.endToEndTests + "/Clients/" + name + ".txt"), as: UTF8.self)
         let actualLines = run.text.split(separator: "\n")
         let expectedLines = expected.split(separator: "\n")
         for (one, other) in zip(actualLines, expectedLines) where one != other {
             Issue.record("actual   \(one)\nexpected \(other)")
         }
-        #expect(run.succeeded && actualLines.count == expectedLines.count, "\(run.termination) \(run.text.suffix(2000))")
+        #expect(
+            run.succeeded && actualLines.count == expectedLines.count, "\(run.termination) \(run.text.suffix(2000))")
     }
 
     @Test(

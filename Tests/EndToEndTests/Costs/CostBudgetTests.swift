@@ -4,7 +4,8 @@ import SwiftProtobuf
 import TestSupport
 import Testing
 
-/// Compares the work that the server does for a request with `budgets.txt`. Counts, unlike times, are the same on any machine.
+/// Compares the work that the server does for a request with `budgets.txt`. Counts, unlike times, are the same on any
+/// machine.
 @Suite("The cost of a request", .blocking)
 struct CostBudgetTests {
     private static let directory = Repository.endToEndTests + "/Costs"
@@ -19,7 +20,9 @@ struct CostBudgetTests {
         #expect(Set(rows.map { $0[0] }) == Set(CountedServer.Request.allCases.map(\.rawValue)))
         let server = try CountedServer(source: Self.directory + "/counters.c")
         for row in rows {
-            let budgets = row[2...].map { $0.hasPrefix("(") && !Self.isOptimized ? nil : $0.trimmingCharacters(in: ["(", ")"]) }
+            let budgets = row[2...].map {
+                $0.hasPrefix("(") && !Self.isOptimized ? nil : $0.trimmingCharacters(in: ["(", ")"])
+            }
             guard budgets.contains(where: { $0 != nil }) else { continue }
             let request = try #require(CountedServer.Request(rawValue: row[0]))
             let batch = try #require(Int(row[1]))
@@ -70,8 +73,8 @@ private final class CountedServer {
         try waitForFlush()
     }
 
-    /// The first decile. It leaves out the flushes, whatever else is periodic, and the connections of the threads that the read
-    /// pool starts after a slow read.
+    /// The first decile. It leaves out the flushes, whatever else is periodic, and the connections of the threads that
+    /// the read pool starts after a slow read.
     func typicalCounts(of request: Request, inBatchesOf batch: Int) throws -> [Double] {
         var readings = [try counters()]
         for _ in 0..<200 {
@@ -98,9 +101,11 @@ private final class CountedServer {
         switch request {
         case .put: try connection.call("KV/Put", numbers.map { Self.put("/new/\($0)") })
         case .get:
-            try connection.call("KV/Range", numbers.map { Self.range("/stored/\($0 % Self.keys)") }, minResponseBytes: 128)
+            try connection.call(
+                "KV/Range", numbers.map { Self.range("/stored/\($0 % Self.keys)") }, minResponseBytes: 128)
         case .list:
-            try connection.call("KV/Range", numbers.map { _ in Self.range("/stored/", "/stored0") }, minResponseBytes: 128_000)
+            try connection.call(
+                "KV/Range", numbers.map { _ in Self.range("/stored/", "/stored0") }, minResponseBytes: 128_000)
         case .guardedTxn: try connection.call("KV/Txn", numbers.map { Self.create("/guarded/\($0)") })
         case .watchedPut:
             if !isWatching { try watch("/watched/", "/watched0") }
@@ -128,32 +133,38 @@ private final class CountedServer {
         sent += 1
         try connection.call("KV/Put", [Self.put(marker)])
         let query = "SELECT count(*) FROM newest WHERE key = CAST('\(marker)' AS BLOB)"
-        guard try eventually(within: 60, { try Program.sqlite3(testDir("data/member/tree.db"), query).text.hasPrefix("1") })
+        guard
+            try eventually(
+                within: 60, { try Program.sqlite3(testDir("data/member/tree.db"), query).text.hasPrefix("1") })
         else {
             throw Failure("the server did not flush")
         }
     }
 
-    private static func put(_ key: String) -> Etcdserverpb_PutRequest { .with {
-        $0.value = value
-        $0.key = Data(key.utf8)
-     } }
+    private static func put(_ key: String) -> Etcdserverpb_PutRequest {
+        .with {
+            $0.value = value
+            $0.key = Data(key.utf8)
+        }
+    }
 
     private static func range(_ key: String, _ end: String = "") -> Etcdserverpb_RangeRequest {
         .with {
             $0.key = Data(key.utf8)
             $0.rangeEnd = Data(end.utf8)
-         }
+        }
     }
 
     /// The transaction with which kube-apiserver writes.
     private static func create(_ key: String) -> Etcdserverpb_TxnRequest {
         .with {
-            $0.compare = [.with {
-                $0.key = Data(key.utf8)
-                $0.target = .mod
-                $0.modRevision = 0
-             }]
+            $0.compare = [
+                .with {
+                    $0.key = Data(key.utf8)
+                    $0.target = .mod
+                    $0.modRevision = 0
+                }
+            ]
             $0.success = [.with { $0.requestPut = put(key) }]
             $0.failure = [.with { $0.requestRange = range(key) }]
         }
@@ -181,7 +192,8 @@ private final class BatchConnection {
         socket.send("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
         // Windows that no test exhausts.
         socket.send(
-            Self.frame(.settings, stream: 0, [0, 4, 0x70, 0, 0, 0]) + Self.frame(.windowUpdate, stream: 0, [0x70, 0, 0, 0]))
+            Self.frame(.settings, stream: 0, [0, 4, 0x70, 0, 0, 0])
+                + Self.frame(.windowUpdate, stream: 0, [0x70, 0, 0, 0]))
     }
 
     /// Makes unary calls, and waits for their ends.
@@ -217,10 +229,12 @@ private final class BatchConnection {
         defer { nextStream += 2 }
         let message: [UInt8] = try request.serializedBytes()
         return Self.frame(.headers, flags: 4, stream: nextStream, headerBlock("/etcdserverpb." + method))
-            + Self.frame(.data, flags: endsStream ? 1 : 0, stream: nextStream, [0] + Self.bigEndian(message.count) + message)
+            + Self.frame(
+                .data, flags: endsStream ? 1 : 0, stream: nextStream, [0] + Self.bigEndian(message.count) + message)
     }
 
-    /// RFC 7541: `:method` and `:scheme` are static entries, and the names `:path` and `content-type` have the numbers 4 and 31.
+    /// RFC 7541: `:method` and `:scheme` are static entries, and the names `:path` and `content-type` have the numbers
+    /// 4 and 31.
     private func headerBlock(_ path: String) -> [UInt8] {
         func literal(name: UInt8, _ value: String) -> [UInt8] { [0x40 | name, UInt8(value.utf8.count)] + value.utf8 }
         func indexed(_ value: String, name: UInt8) -> [UInt8] {
@@ -235,5 +249,7 @@ private final class BatchConnection {
         Array(bigEndian(payload.count).dropFirst()) + [type.rawValue, flags] + bigEndian(Int(stream)) + payload
     }
 
-    private static func bigEndian(_ number: Int) -> [UInt8] { withUnsafeBytes(of: UInt32(number).bigEndian) { Array($0) } }
+    private static func bigEndian(_ number: Int) -> [UInt8] {
+        withUnsafeBytes(of: UInt32(number).bigEndian) { Array($0) }
+    }
 }

@@ -3,7 +3,8 @@ import Foundation
 /// Full disks, and external readers of the database files.
 extension FaultScenario {
     static let diskFaults: [FaultScenario] = [
-        FaultScenario("one full disk after another, starting with the leader's", .members, isSoakOnly: true) { harness, _ in
+        FaultScenario("one full disk after another, starting with the leader's", .members, isSoakOnly: true) {
+            harness, _ in
             let leader = try harness.cluster.leader()
             for member in [leader] + harness.cluster.followers(of: leader) {
                 guard let disk = harness.disk(of: member) else {
@@ -21,13 +22,16 @@ extension FaultScenario {
                 while member === leader, try harness.cluster.leader() === leader {
                     guard rounds < 6 else { throw Failure("\(leader.name) is still the leader despite its full disk") }
                     rounds += 1
-                    try disk.whileFull("filler") { try harness.expectServed(others, seconds: seconds, valueBytes: 900_000) }
+                    try disk.whileFull("filler") {
+                        try harness.expectServed(others, seconds: seconds, valueBytes: 900_000)
+                    }
                 }
                 empty([disk])
                 try harness.awaitServed(member)
             }
         },
-        FaultScenario("all disks full at once, then freed one after another", .members, isSoakOnly: true) { harness, _ in
+        FaultScenario("all disks full at once, then freed one after another", .members, isSoakOnly: true) {
+            harness, _ in
             let all = harness.cluster.members.compactMap { member in harness.disk(of: member).map { (member, $0) } }
             guard all.count == harness.cluster.members.count else { return }
             harness.exempt(harness.cluster.members)
@@ -36,7 +40,9 @@ extension FaultScenario {
             // Writes are acknowledged only while they fit into the log without growing it.
             let value = String(repeating: "f", count: 500_000)
             for number in 0..<60 {
-                guard (try? HTTPClient(port: harness.port(number), timeoutSeconds: 2).put("/full", value))?.isSuccess == true
+                guard
+                    (try? HTTPClient(port: harness.port(number), timeoutSeconds: 2).put("/full", value))?.isSuccess
+                        == true
                 else {
                     break
                 }
@@ -62,7 +68,8 @@ extension FaultScenario {
                     markers.append(marker)
                     let file = "\(member.directory)/member/\(file)"
                     let words = [
-                        "-readonly", "-batch", file, "BEGIN", "SELECT count(*) FROM \(table)", ".shell touch \(marker); sleep 12",
+                        "-readonly", "-batch", file, "BEGIN", "SELECT count(*) FROM \(table)",
+                        ".shell touch \(marker); sleep 12",
                     ]
                     readers.append(try Child("sqlite3", words, output: marker + ".out"))
                 }
@@ -73,7 +80,9 @@ extension FaultScenario {
             let before = harness.probe.ledger.acknowledged
             try harness.expectServed(harness.cluster.members, seconds: harness.scale.seconds * 2, valueBytes: 900_000)
             let sizes = harness.cluster.members.map { "\($0.name) \($0.dataBytes >> 20) MB" }.joined(separator: ", ")
-            print("\(harness.probe.ledger.acknowledged - before) small writes during long reads and large writes; \(sizes)")
+            print(
+                "\(harness.probe.ledger.acknowledged - before) small writes during long reads and large writes; \(sizes)"
+            )
             for reader in readers { reader.kill() }
         },
     ]

@@ -2,10 +2,11 @@ import Foundation
 import Synchronization
 import TestSupport
 
-/// A running three-member cluster on small disks, with ordinary clients, against which fault scenarios run singly or together.
+/// A running three-member cluster on small disks, with ordinary clients, against which fault scenarios run singly or
+/// together.
 ///
-/// `@unchecked Sendable`: client scenarios run on their own threads and use `ports` and the probe. Members are accessed only by
-/// the thread that runs the scenarios, which also executes the single member scenario.
+/// `@unchecked Sendable`: client scenarios run on their own threads and use `ports` and the probe. Members are accessed
+/// only by the thread that runs the scenarios, which also executes the single member scenario.
 final class FaultHarness: @unchecked Sendable {
     /// The size of the faults and the tolerated disruption.
     struct Scale: Sendable {
@@ -13,8 +14,8 @@ final class FaultHarness: @unchecked Sendable {
         var seconds = Soak.isEnabled ? 4.0 : 2.0
         /// The number of keys that are listed and expire together.
         var keys = Soak.count(600, soak: 6000)
-        /// The longest time that clients of an unaffected member may wait for a write. An election with unlucky timeouts takes a
-        /// few seconds on a busy host.
+        /// The longest time that clients of an unaffected member may wait for a write. An election with unlucky
+        /// timeouts takes a few seconds on a busy host.
         var maxGapSeconds = 10.0
         /// Whether misbehaving clients leave one follower alone. The others still cover both roles, and are a quorum.
         var sparesAFollower = !Soak.isEnabled
@@ -54,7 +55,8 @@ final class FaultHarness: @unchecked Sendable {
         self.disks = disks
         let directories = disks.mapValues { $0.path + "/data" }
         cluster = try LocalCluster(
-            names, in: testDir, flags: ["--snapshot-count", "5000", "--memory-budget", "\(512 << 20)"], usesFaultNetwork: true,
+            names, in: testDir, flags: ["--snapshot-count", "5000", "--memory-budget", "\(512 << 20)"],
+            usesFaultNetwork: true,
             directories: directories)
         let limit = Self.maxDescriptors
         for member in cluster.members { member.launcher = ["prlimit", "--nofile=\(limit):\(limit)"] }
@@ -114,9 +116,12 @@ final class FaultHarness: @unchecked Sendable {
     /// Waits until the member acknowledges a write.
     func awaitServed(_ member: LocalCluster.Member, within seconds: Double = Server.startSeconds) throws {
         let isServed = eventually(within: seconds) {
-            (try? member.client(timeoutSeconds: 5).put("/served/\(member.name)", "1").isSuccess) == true || !member.isRunning
+            (try? member.client(timeoutSeconds: 5).put("/served/\(member.name)", "1").isSuccess) == true
+                || !member.isRunning
         }
-        guard isServed, member.isRunning else { throw Failure("\(member.name) is not serving: \(member.log.suffix(1500))") }
+        guard isServed, member.isRunning else {
+            throw Failure("\(member.name) is not serving: \(member.log.suffix(1500))")
+        }
     }
 
     /// Writes values of the given size through each of these members for a while.
@@ -134,7 +139,8 @@ final class FaultHarness: @unchecked Sendable {
                 if response?.isSuccess == true { last = monotonicSeconds } else { usleep(100_000) }
                 guard monotonicSeconds < last + scale.maxGapSeconds else {
                     throw Failure(
-                        "a client of port \(ports[number]) is not served: \(response?.text.prefix(300) ?? "no response")")
+                        "a client of port \(ports[number]) is not served: \(response?.text.prefix(300) ?? "no response")"
+                    )
                 }
             }
         }
@@ -144,8 +150,8 @@ final class FaultHarness: @unchecked Sendable {
 
     var areAllRunning: Bool { cluster.running.count == ports.count }
 
-    /// Runs the scenarios concurrently; at most one may be a member scenario. Returns the violations, prefixed with scenario
-    /// names.
+    /// Runs the scenarios concurrently; at most one may be a member scenario. Returns the violations, prefixed with
+    /// scenario names.
     func runScenarios(_ scenarios: [FaultScenario], seed: UInt64) -> [String] {
         let name = scenarios.map(\.name).joined(separator: " + ")
         exempted.withLock { $0 = [] }
@@ -158,7 +164,9 @@ final class FaultHarness: @unchecked Sendable {
         let failures = Mutex<[String]>([])
         @Sendable func runScenario(_ scenario: FaultScenario, _ number: Int) {
             var generator = SeededGenerator(seed: seed &+ UInt64(number))
-            do { try scenario.run(self, &generator) } catch { failures.withLock { $0.append("\(scenario.name): \(error)") } }
+            do { try scenario.run(self, &generator) } catch {
+                failures.withLock { $0.append("\(scenario.name): \(error)") }
+            }
         }
         let others = DispatchGroup()
         for (number, scenario) in scenarios.enumerated() where scenario.kind == .clients {
@@ -168,10 +176,12 @@ final class FaultHarness: @unchecked Sendable {
                 others.leave()
             }
         }
-        for (number, scenario) in scenarios.enumerated() where scenario.kind == .members { runScenario(scenario, number) }
+        for (number, scenario) in scenarios.enumerated() where scenario.kind == .members {
+            runScenario(scenario, number)
+        }
         others.wait()
-        // One fault can break another scenario's expectations, for example by killing the member it is connected to. A scenario's
-        // own errors therefore count only when it runs alone.
+        // One fault can break another scenario's expectations, for example by killing the member it is connected to. A
+        // scenario's own errors therefore count only when it runs alone.
         return (scenarios.count == 1 ? failures.withLock { $0 } : []) + checkInvariants().map { "\(name): \($0)" }
     }
 
@@ -184,7 +194,8 @@ final class FaultHarness: @unchecked Sendable {
         for (number, member) in cluster.members.enumerated() {
             guard member.isRunning else {
                 violations.append(
-                    "\(member.name) exited (\(member.child?.termination.map { "\($0)" } ?? "?")): \(member.log.suffix(3000))")
+                    "\(member.name) exited (\(member.child?.termination.map { "\($0)" } ?? "?")): \(member.log.suffix(3000))"
+                )
                 continue
             }
             recordMemoryAndTerm(member)

@@ -3,7 +3,8 @@ import TestSupport
 /// A temporary fault that is injected while ordinary clients use the cluster. The fault is over when `run` returns.
 struct FaultScenario: Sendable {
     enum Kind: Sendable {
-        /// Only clients misbehave, and every member must keep serving the other clients. May run concurrently with any scenario.
+        /// Only clients misbehave, and every member must keep serving the other clients. May run concurrently with any
+        /// scenario.
         case clients
         /// Members, their disks or the network fail. Only one such scenario runs at a time.
         case members

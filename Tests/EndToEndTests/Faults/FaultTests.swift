@@ -41,7 +41,9 @@ struct FaultTests {
             round += 1
             let clients = FaultScenario.clientScenarios.shuffled(using: &generator).prefix(generator.below(3))
             var scenarios = Array(clients)
-            if clients.isEmpty || generator.chance(60) { scenarios.append(generator.pick(FaultScenario.memberScenarios)) }
+            if clients.isEmpty || generator.chance(60) {
+                scenarios.append(generator.pick(FaultScenario.memberScenarios))
+            }
             let start = monotonicSeconds
             let violations = harness.runScenarios(scenarios, seed: generator.next())
             let name = scenarios.map(\.name).joined(separator: " + ")
@@ -59,7 +61,8 @@ struct FaultTests {
         for violation in violations { Issue.record("seed \(Self.seed), at the end: \(violation)") }
         printAndFlush(
             "\(round) rounds, \(harness.probe.ledger.acknowledged) writes acknowledged and verified, \(harness.operations) operations on "
-                + "registers (\(harness.undecided) histories undecided), term \(harness.highestTerm), seed \(Self.seed)")
+                + "registers (\(harness.undecided) histories undecided), term \(harness.highestTerm), seed \(Self.seed)"
+        )
     }
 
     /// Flushes so that progress is visible when the output is a pipe.
@@ -81,9 +84,11 @@ struct FaultTests {
 private enum Report {
     static func line(_ name: String, _ harness: FaultHarness, seconds: Double) -> String {
         let latencies = harness.probe.drainLatencies()
-        let gaps = harness.ports.indices.map { String(format: "%.1f", harness.probe.longestGap(of: $0)) }.joined(separator: "/")
-        let members = harness.cluster.members.map { "\($0.name) \($0.residentBytes >> 20)/\($0.dataBytes >> 20)" }.joined(
-            separator: ", ")
+        let gaps = harness.ports.indices.map { String(format: "%.1f", harness.probe.longestGap(of: $0)) }.joined(
+            separator: "/")
+        let members = harness.cluster.members.map { "\($0.name) \($0.residentBytes >> 20)/\($0.dataBytes >> 20)" }
+            .joined(
+                separator: ", ")
         return String(format: "%5.1f s  ", seconds) + name
             + String(
                 format: " | %d writes, p50 %.0f ms, p99 %.0f ms, gaps %@ s, memory/data MB %@, term %d",

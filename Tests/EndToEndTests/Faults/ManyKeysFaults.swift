@@ -17,7 +17,8 @@ extension FaultScenario {
                 for number in stride(from: writer, to: harness.scale.keys, by: writers) {
                     let left = Int(end - monotonicSeconds)
                     guard left > 1,
-                        let response = try? client.put("\(directory)/d\(number % 7)/k\(number)", "1", ["ttl": "\(left)"])
+                        let response = try? client.put(
+                            "\(directory)/d\(number % 7)/k\(number)", "1", ["ttl": "\(left)"])
                     else { return }
                     if response.isSuccess { created.withLock { $0 += 1 } }
                 }
@@ -29,10 +30,13 @@ extension FaultScenario {
                 let client = HTTPClient(port: port)
                 var count = Int.max
                 while count > 0 {
-                    guard monotonicSeconds < end + 30 else { throw Failure("\(count) keys remain 30 s after their expiry") }
+                    guard monotonicSeconds < end + 30 else {
+                        throw Failure("\(count) keys remain 30 s after their expiry")
+                    }
                     let sorted = Int(monotonicSeconds) % 2 == 0
                     count =
-                        try client.get(directory, "recursive=true&sorted=\(sorted)&quorum=\(!sorted)").decodeBody().node?.files
+                        try client.get(directory, "recursive=true&sorted=\(sorted)&quorum=\(!sorted)").decodeBody()
+                        .node?.files
                         .count ?? 0
                     if count == 0 { count = monotonicSeconds < end - 1 ? Int.max : 0 }
                     usleep(Soak.isEnabled ? 100_000 : 500_000)
@@ -58,7 +62,9 @@ extension FaultScenario {
                 throw Failure("overwriting a directory with a file: \(rejected.status) \(rejected.text)")
             }
             let response = try client.request("DELETE", "/v2/keys\(directory)?recursive=true")
-            guard response.status == 200 else { throw Failure("DELETE: \(response.status) \(response.text.prefix(200))") }
+            guard response.status == 200 else {
+                throw Failure("DELETE: \(response.status) \(response.text.prefix(200))")
+            }
             watch.close()
         },
     ]

@@ -45,8 +45,8 @@ extension FaultScenario {
             harness.exempt([member, leader])
             let pipe = harness.testDir("pipe-\(DispatchTime.now().uptimeNanoseconds)")
             guard mkfifo(pipe, 0o600) == 0 else { throw Failure("no pipe: errno \(errno)") }
-            // Hold the pipe open without reading, shrink it to one page, and fill it. 1031 is F_SETPIPE_SZ, which Glibc does not
-            // expose to Swift.
+            // Hold the pipe open without reading, shrink it to one page, and fill it. 1031 is F_SETPIPE_SZ, which Glibc
+            // does not expose to Swift.
             let pipeDescriptor = open(pipe, O_RDWR | O_CLOEXEC)
             guard pipeDescriptor >= 0 else { throw Failure("cannot open the pipe: errno \(errno)") }
             _ = fcntl(pipeDescriptor, 1031, 4096)
@@ -56,7 +56,8 @@ extension FaultScenario {
             harness.kill(member)
             member.launcher = launcher + ["sh", "-c", "exec \"$0\" \"$@\" >\(pipe) 2>&1"]
             defer {
-                // Later starts log to a file again. Closing the pipe also unblocks a member that is waiting to write to it.
+                // Later starts log to a file again. Closing the pipe also unblocks a member that is waiting to write to
+                // it.
                 member.launcher = launcher
                 close(pipeDescriptor)
             }
@@ -72,7 +73,8 @@ extension FaultScenario {
             let leader = try harness.cluster.leader()
             let followers = harness.cluster.followers(of: leader)
             var sockets: [Socket] = []
-            // Open more connections than the member accepts, so that some are queued for any descriptor that becomes free.
+            // Open more connections than the member accepts, so that some are queued for any descriptor that becomes
+            // free.
             for port in [leader.port, followers[1].port] {
                 var count = 0
                 while count < FaultHarness.maxDescriptors + 50,

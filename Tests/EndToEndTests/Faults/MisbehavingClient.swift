@@ -21,14 +21,18 @@ extension Socket {
 
     /// Sends as much as possible without blocking, and returns the remainder.
     func sendNonBlocking(_ bytes: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
-        let count = bytes.withUnsafeBytes { Glibc.send(descriptor, $0.baseAddress, $0.count, Int32(MSG_DONTWAIT | MSG_NOSIGNAL)) }
+        let count = bytes.withUnsafeBytes {
+            Glibc.send(descriptor, $0.baseAddress, $0.count, Int32(MSG_DONTWAIT | MSG_NOSIGNAL))
+        }
         return bytes.dropFirst(max(0, count))
     }
 
     /// Reads the response status. Returns nil if the connection closes or the read times out.
     func receiveStatus() -> Int? {
         guard let bytes = try? receive(), bytes.starts(with: Array("HTTP/1.".utf8)) else { return nil }
-        return String(decoding: bytes.prefix(16), as: UTF8.self).split(separator: " ").dropFirst().first.flatMap { Int($0) }
+        return String(decoding: bytes.prefix(16), as: UTF8.self).split(separator: " ").dropFirst().first.flatMap {
+            Int($0)
+        }
     }
 }
 

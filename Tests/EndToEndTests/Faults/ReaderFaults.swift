@@ -16,7 +16,9 @@ extension FaultScenario {
                 let value = String(repeating: "v", count: 100_000)
                 for number in 0..<40 {
                     let response = try client.putWithoutEcho("/storm/\(port)/\(number % 4)", value)
-                    guard response.isSuccess else { throw Failure("PUT: \(response.status) \(response.text.prefix(200))") }
+                    guard response.isSuccess else {
+                        throw Failure("PUT: \(response.status) \(response.text.prefix(200))")
+                    }
                 }
                 for reader in readers { reader.close() }
             }
@@ -29,7 +31,9 @@ extension FaultScenario {
                 for number in 0..<Soak.count(3, soak: 6) {
                     let value = String(repeating: "\(number)", count: 900_000)
                     let response = try client.putWithoutEcho("/flood/\(port)/a", value)
-                    guard response.isSuccess else { throw Failure("PUT: \(response.status) \(response.text.prefix(200))") }
+                    guard response.isSuccess else {
+                        throw Failure("PUT: \(response.status) \(response.text.prefix(200))")
+                    }
                 }
                 for reader in readers { reader.close() }
             }
@@ -55,11 +59,13 @@ extension FaultScenario {
                     RawRequest.get("/v2/keys/?wait=true&stream=true&recursive=true"),
                     RawRequest.get("/v2/keys/load?wait=true&recursive=true"),
                     RawRequest.get("/v2/keys/load?recursive=true"), RawRequest.get("/metrics"),
-                    RawRequest.get("/v2/keys/load?recursive=true&quorum=true"), RawRequest.put("/rude/\(port)", "value=1"),
+                    RawRequest.get("/v2/keys/load?recursive=true&quorum=true"),
+                    RawRequest.put("/rude/\(port)", "value=1"),
                 ]
                 let end = monotonicSeconds + harness.scale.seconds
                 while monotonicSeconds < end {
-                    let sockets = try (0..<10).map { _ in try Socket.sendWithoutReading(port, generator.pick(requests)) }
+                    let sockets = try (0..<10).map { _ in try Socket.sendWithoutReading(port, generator.pick(requests))
+                    }
                     usleep(UInt32(generator.below(20_000)))
                     for socket in sockets {
                         switch generator.below(4) {
@@ -79,7 +85,8 @@ extension FaultScenario {
             let response = try HTTPClient(port: harness.port(0)).put("/large", large)
             guard response.isSuccess else { throw Failure("PUT: \(response.status) \(response.text.prefix(200))") }
             try harness.forEachTargetConcurrently { port in
-                guard try eventually(within: 10, { try HTTPClient(port: port).get("/large", "quorum=true").isSuccess }) else {
+                guard try eventually(within: 10, { try HTTPClient(port: port).get("/large", "quorum=true").isSuccess })
+                else {
                     throw Failure("the large value is missing")
                 }
                 let sockets = try ["/v2/keys/large", "/v2/keys/large?quorum=true", "/v2/keys/?recursive=true"].map {
@@ -91,7 +98,9 @@ extension FaultScenario {
         },
         FaultScenario("unread and abandoned backup downloads", .clients) { harness, _ in
             try harness.forEachTargetConcurrently { port in
-                let stalled = try (0..<3).map { _ in try Socket.sendWithoutReading(port, RawRequest.get("/etclite/backup")) }
+                let stalled = try (0..<3).map { _ in
+                    try Socket.sendWithoutReading(port, RawRequest.get("/etclite/backup"))
+                }
                 for number in 0..<10 {
                     let socket = try Socket.sendWithoutReading(port, RawRequest.get("/etclite/backup"))
                     usleep(UInt32(number * 10_000))

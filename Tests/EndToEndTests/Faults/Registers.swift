@@ -3,8 +3,8 @@ import Simulation
 import Synchronization
 import TestSupport
 
-/// A linearizability workload. Clients of all members concurrently set, compare-and-swap, delete and read a few keys, and the
-/// history of each key is checked against a register model.
+/// A linearizability workload. Clients of all members concurrently set, compare-and-swap, delete and read a few keys,
+/// and the history of each key is checked against a register model.
 final class Registers: Sendable {
     private struct State {
         var epoch = 0
@@ -34,7 +34,9 @@ final class Registers: Sendable {
 
     func stop() throws {
         isStopping.withLock { $0 = true }
-        guard group.wait(timeout: .now() + 60) == .success else { throw Failure("timed out waiting for a register client") }
+        guard group.wait(timeout: .now() + 60) == .success else {
+            throw Failure("timed out waiting for a register client")
+        }
     }
 
     /// Switches to fresh keys and checks the histories recorded so far for linearizability.
@@ -53,7 +55,8 @@ final class Registers: Sendable {
             switch Linearizability.check(history, maxConfigurations: 300_000) {
             case .legal: break
             case .undecided: undecided += 1
-            case .illegal: violations.append("\(key) is not linearizable: \(history.map { "\($0)" }.joined(separator: "\n"))")
+            case .illegal:
+                violations.append("\(key) is not linearizable: \(history.map { "\($0)" }.joined(separator: "\n"))")
             }
         }
         return (violations, histories.values.reduce(0) { $0 + $1.count }, undecided)
@@ -80,8 +83,11 @@ final class Registers: Sendable {
             operation.outcome = outcome
             operation.returned = DispatchTime.now().uptimeNanoseconds
             state.withLock { state in
-                // If the operation is no longer in flight, `checkAndReset` has already checked it with an unknown outcome.
-                if state.inFlight.removeValue(forKey: number) != nil { state.histories[key, default: []].append(operation) }
+                // If the operation is no longer in flight, `checkAndReset` has already checked it with an unknown
+                // outcome.
+                if state.inFlight.removeValue(forKey: number) != nil {
+                    state.histories[key, default: []].append(operation)
+                }
             }
             if case .value(let value?) = outcome { seen = [key: value] }
             usleep(outcome == .unknown ? Self.pauseAfterFailureMicroseconds : Self.pauseMicroseconds)

@@ -10,7 +10,8 @@ extension FaultScenario {
         FaultScenario("requests sent byte by byte, some never finished", .clients) { harness, _ in
             try harness.forEachTargetConcurrently { port in
                 let requests = [
-                    RawRequest.put("/drip", "value=" + String(repeating: "x", count: 200)), RawRequest.get("/v2/keys/load"),
+                    RawRequest.put("/drip", "value=" + String(repeating: "x", count: 200)),
+                    RawRequest.get("/v2/keys/load"),
                     "PUT /v2/keys/drip HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nffff\r\n"
                         + String(repeating: "y", count: 999),
                 ]
@@ -23,7 +24,8 @@ extension FaultScenario {
         },
         FaultScenario("hundreds of large requests that lack their last byte", .clients) { harness, _ in
             try harness.forEachTargetConcurrently { port in
-                let bytes = Array(RawRequest.put("/lacks", "value=" + String(repeating: "x", count: 1_000_000)).utf8.dropLast())
+                let bytes = Array(
+                    RawRequest.put("/lacks", "value=" + String(repeating: "x", count: 1_000_000)).utf8.dropLast())
                 var sockets = try (0..<400).map { _ in
                     (socket: try Socket(connectingTo: port, timeoutSeconds: 1), rest: bytes[...])
                 }
@@ -43,7 +45,9 @@ extension FaultScenario {
                     "", "GET /v2/keys/load HTTP/1.1\r\nHo", RawRequest.get("/version"),
                     RawRequest.get("/v2/keys/load?wait=true&recursive=true"),
                 ]
-                let sockets = try (0..<idleConnections).map { try Socket.sendWithoutReading(port, starts[$0 % starts.count]) }
+                let sockets = try (0..<idleConnections).map {
+                    try Socket.sendWithoutReading(port, starts[$0 % starts.count])
+                }
                 harness.hold()
                 for socket in sockets { socket.close() }
             }
@@ -55,7 +59,8 @@ extension FaultScenario {
                 let fragments: [[UInt8]] = [
                     [0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03],
                     Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8),
-                    Array("ETCLITE/PEER/1\r\n".utf8), Array("GET / HTTP/1.1\r\n".utf8) + Array(repeating: 0x41, count: 70_000),
+                    Array("ETCLITE/PEER/1\r\n".utf8),
+                    Array("GET / HTTP/1.1\r\n".utf8) + Array(repeating: 0x41, count: 70_000),
                     Array("PUT /v2/keys/g HTTP/1.1\r\nContent-Length: 99999999999\r\n\r\n".utf8),
                     Array("PUT /v2/keys/g HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\nffffffffffffffff\r\n".utf8),
                     Array("\r\n\r\n\r\n".utf8),
@@ -81,7 +86,8 @@ extension FaultScenario {
                     for method in ["PUT", "POST", "GET", "DELETE"] {
                         let socket = try Socket(connectingTo: port)
                         let form = method == "PUT" || method == "POST" ? "value=1" : ""
-                        let more = method == "GET" ? "?wait=false&recursive=true" : method == "DELETE" ? "?recursive=true" : ""
+                        let more =
+                            method == "GET" ? "?wait=false&recursive=true" : method == "DELETE" ? "?recursive=true" : ""
                         try? socket.send(
                             Array(
                                 ("\(method) /v2/keys\(path)\(more) HTTP/1.1\r\nHost: x\r\nContent-Type: application/x-www-form-urlencoded\r\n"
@@ -99,7 +105,8 @@ extension FaultScenario {
                 var sockets: [Socket] = []
                 // The accept backlog may fill up first, in which case no more connections can be opened.
                 while sockets.count < FaultHarness.maxDescriptors + 100,
-                    let socket = try? Socket.sendWithoutReading(port, sockets.count % 2 == 0 ? RawRequest.get("/version") : "")
+                    let socket = try? Socket.sendWithoutReading(
+                        port, sockets.count % 2 == 0 ? RawRequest.get("/version") : "")
                 { sockets.append(socket) }
                 harness.hold(harness.scale.seconds / 2)
                 for socket in sockets { socket.close() }

@@ -2,8 +2,8 @@ import Foundation
 import Synchronization
 import TestSupport
 
-/// Ordinary clients of each member that keep writing through every fault. They record their writes in a ledger and measure, per
-/// member, how long they wait.
+/// Ordinary clients of each member that keep writing through every fault. They record their writes in a ledger and
+/// measure, per member, how long they wait.
 final class ServiceProbe: Sendable {
     private struct GapMetrics {
         var lastAcknowledged = 0.0
@@ -21,7 +21,8 @@ final class ServiceProbe: Sendable {
     private let isStopping = Mutex(false)
     private let group = DispatchGroup()
 
-    /// The writers per member, and their pause between requests. The probe must detect outages without saturating a small host.
+    /// The writers per member, and their pause between requests. The probe must detect outages without saturating a
+    /// small host.
     private static let writers = 2
     private static let pauseMicroseconds: UInt32 = Soak.isEnabled ? 4000 : 150_000
     /// Longer than any server-side timeout.
@@ -43,13 +44,17 @@ final class ServiceProbe: Sendable {
 
     func stop() throws {
         isStopping.withLock { $0 = true }
-        guard group.wait(timeout: .now() + 60) == .success else { throw Failure("timed out waiting for a probe client") }
+        guard group.wait(timeout: .now() + 60) == .success else {
+            throw Failure("timed out waiting for a probe client")
+        }
     }
 
     /// Restarts the measurement of gaps.
     func reset() {
         state.withLock { state in
-            for member in state.metrics.indices { state.metrics[member] = GapMetrics(lastAcknowledged: monotonicSeconds) }
+            for member in state.metrics.indices {
+                state.metrics[member] = GapMetrics(lastAcknowledged: monotonicSeconds)
+            }
         }
     }
 
@@ -59,7 +64,9 @@ final class ServiceProbe: Sendable {
     }
 
     /// Whether every member has acknowledged a write since `moment`, given in `monotonicSeconds`.
-    func wereAllServed(since moment: Double) -> Bool { state.withLock { $0.metrics.allSatisfy { $0.lastAcknowledged > moment } } }
+    func wereAllServed(since moment: Double) -> Bool {
+        state.withLock { $0.metrics.allSatisfy { $0.lastAcknowledged > moment } }
+    }
 
     /// Returns percentiles, in milliseconds, of the write latencies since the last call.
     func drainLatencies() -> (p50: Double, p99: Double) {

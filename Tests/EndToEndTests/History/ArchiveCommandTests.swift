@@ -28,7 +28,8 @@ struct ArchiveCommandTests {
             try #require(try client.put("/\(number)", "1").isSuccess && eventually { history.closed.count >= number })
         }
         #expect(
-            eventually { server.log.contains("the command exited with status 3: no route to the bucket, 100%;") }, "\(server.log)"
+            eventually { server.log.contains("the command exited with status 3: no route to the bucket, 100%;") },
+            "\(server.log)"
         )
         // The archiver logs a failure during a step, and publishes its metrics only at the end of that step.
         #expect(try eventually { try client.metric(metric("failures_total")) ?? 0 > 0 })
@@ -66,7 +67,8 @@ struct ArchiveCommandTests {
         #expect(try Program.etcliteutl("verify", testDir("remote")).succeeded)
         #expect(try Program.etcliteutl("get", testDir("remote"), "/a").text.contains("has 2 timelines"))
         for (timeline, value) in values {
-            #expect(try Program.etcliteutl("get", testDir("remote"), "/a", "--raw", "--timeline", timeline).text == value)
+            #expect(
+                try Program.etcliteutl("get", testDir("remote"), "/a", "--raw", "--timeline", timeline).text == value)
         }
     }
 
@@ -85,11 +87,14 @@ struct ArchiveCommandTests {
         try server.stop()
         #expect(eventually { server.log.contains("stopping before --archive-command has archived") }, "\(server.log)")
         for pid in try String(contentsOfFile: testDir("pids"), encoding: .utf8).split(separator: "\n") {
-            #expect(eventually { (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(pid)/exe")) == nil })
+            #expect(
+                eventually { (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(pid)/exe")) == nil })
         }
     }
 
-    @Test("Entries that are dropped while the command fails are named as a gap, and a new base makes the archive restorable")
+    @Test(
+        "Entries that are dropped while the command fails are named as a gap, and a new base makes the archive restorable"
+    )
     func droppedEntriesAreNamedAsGap() throws {
         let testDir = try TestDirectory()
         let command = "test ! -e \(testDir("down")) && install -D %p \(testDir("remote"))/%f"
@@ -118,17 +123,20 @@ struct ArchiveCommandTests {
         try FileManager.default.createDirectory(atPath: testDir("s3"), withIntermediateDirectories: true)
         let port = try Ports.free()
         var arguments = [
-            "server", "-dir=\(testDir("s3"))", "-ip=127.0.0.1", "-s3", "-s3.port=\(port)", "-master.volumeSizeLimitMB=16",
+            "server", "-dir=\(testDir("s3"))", "-ip=127.0.0.1", "-s3", "-s3.port=\(port)",
+            "-master.volumeSizeLimitMB=16",
             "-s3.port.iceberg=0", "-master.telemetry=false", "-filer.localSocket=\(testDir("filer.sock"))",
             "-s3.localSocket=\(testDir("s3.sock"))",
         ]
         for name in [
-            "master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc",
+            "master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc",
+            "s3.port.grpc",
         ] {
             arguments.append("-\(name)=\(try Ports.free())")
         }
         let keys = ["AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test"]
-        let weed = try Child(try #require(Self.program("weed")), arguments, environment: keys, output: testDir("weed.log"))
+        let weed = try Child(
+            try #require(Self.program("weed")), arguments, environment: keys, output: testDir("weed.log"))
         let environment = keys.merging([
             "RCLONE_CONFIG": "/dev/null", "RCLONE_CONFIG_S3_TYPE": "s3", "RCLONE_CONFIG_S3_PROVIDER": "SeaweedFS",
             "RCLONE_CONFIG_S3_ENV_AUTH": "true", "RCLONE_CONFIG_S3_ENDPOINT": "http://127.0.0.1:\(port)",
@@ -140,7 +148,8 @@ struct ArchiveCommandTests {
         let key = testDir("key")
         try #require(try Run(age + "-keygen", ["-o", key]).succeeded)
         let ship = "\(age) -e -i \(key) -o \(testDir("out")) %p && \(rclone) copyto \(testDir("out")) s3:etclite/%f.age"
-        let server = try Server(testDir("data"), flags: flags(ship) + ["--history-retention", "2s"], environment: environment)
+        let server = try Server(
+            testDir("data"), flags: flags(ship) + ["--history-retention", "2s"], environment: environment)
         var count = 0
         while server.log.ranges(of: "made a base snapshot").count < 4 {
             count += 1
@@ -164,7 +173,8 @@ struct ArchiveCommandTests {
         }
         let before = try shell("$LIST")
         _ = try shell(
-            "utl prune --retention 1s --dry-run > old; sed 's/$/.age/' old | \(rclone) delete s3:etclite --files-from -")
+            "utl prune --retention 1s --dry-run > old; sed 's/$/.age/' old | \(rclone) delete s3:etclite --files-from -"
+        )
         #expect(try shell("$LIST").count < before.count)
         #expect(try shell("utl verify").contains("ok: no problem found"))
         #expect(try shell("rm fetched; utl restore --data-dir restored; grep -c base- fetched").contains(/\n[12]\n$/))

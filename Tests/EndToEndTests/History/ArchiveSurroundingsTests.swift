@@ -53,7 +53,9 @@ struct ArchiveSurroundingsTests {
         return ["LD_PRELOAD": testDir("shim.so"), "TEST_SHARE": fault, "ETCLITE_ARCHIVE_HANG_SECONDS": "1"]
     }
 
-    @Test(.enabled(if: Program.isInstalled("clang"), "clang is not installed"), arguments: ["absent", "read-only", "hanging"])
+    @Test(
+        .enabled(if: Program.isInstalled("clang"), "clang is not installed"),
+        arguments: ["absent", "read-only", "hanging"])
     func failingArchiveIsReportedAndDoesNotStopTheStart(fault: String) throws {
         let server = try Server(testDir("data"), flags: archiving)
         try server.client().awaitArchived()
@@ -77,7 +79,8 @@ struct ArchiveSurroundingsTests {
     func shareWithoutDirectorySyncTakesCopiesButNoMember() throws {
         let environment = try share()
         let server = try Server(testDir("data"), flags: archiving, environment: environment)
-        let backup = try Program.etcliteutl("backup", server.directory, testDir("share/today.db"), environment: environment)
+        let backup = try Program.etcliteutl(
+            "backup", server.directory, testDir("share/today.db"), environment: environment)
         try #require(backup.succeeded, "\(backup.text)")
         try server.client().awaitArchived()
         #expect(try server.client().metric("etclite_history_gaps_total") == 0, "an unknown size is not a full disk")
@@ -101,15 +104,18 @@ struct ArchiveSurroundingsTests {
         let child = try Child(
             "unshare",
             PIDNamespace.flags + [
-                "env", "--ignore-signal=CHLD", Program.server, "--data-dir", testDir("data"), "--listen-client-urls", url,
-                "--advertise-client-urls", url, "--listen-peer-urls", "http://127.0.0.1:\(peerPort)", "--archive-interval", "1s",
+                "env", "--ignore-signal=CHLD", Program.server, "--data-dir", testDir("data"), "--listen-client-urls",
+                url,
+                "--advertise-client-urls", url, "--listen-peer-urls", "http://127.0.0.1:\(peerPort)",
+                "--archive-interval", "1s",
                 "--archive-command", "(sleep 0.1 &)",
             ], output: testDir("log"))
         try #require(eventually { child.text.contains("ready to serve") }, "\(child.text)")
         try HTTPClient(port: port, timeoutSeconds: 60).awaitArchived("command")
         func children(of parent: String) -> [String] {
             Files.names("/proc").filter {
-                (try? String(contentsOfFile: "/proc/\($0)/status", encoding: .utf8))?.contains("PPid:\t\(parent)\n") == true
+                (try? String(contentsOfFile: "/proc/\($0)/status", encoding: .utf8))?.contains("PPid:\t\(parent)\n")
+                    == true
             }
         }
         let server = try #require(children(of: "\(child.pid)").first)

@@ -26,7 +26,8 @@ struct ArchiverTests {
         let ledger = Ledger()
         let load = Load(on: cluster.ports, ledger, .init(writers: 3, isPersistent: true))
         try #require(eventually { ledger.acknowledged > 100 })
-        // The writes may take less time than the first segment needs to reach the archive, and a killed member adds none.
+        // The writes may take less time than the first segment needs to reach the archive, and a killed member adds
+        // none.
         let hasEveryMemberArchived = eventually {
             let names = HistoryFiles.timelines(in: testDir("archive")).flatMap { $0.closed }
             return Set(names.compactMap { $0.split(separator: "-").last }).count == 3
@@ -87,7 +88,8 @@ struct ArchiverTests {
         try server.client().awaitArchived()
         try server.stop()
         try server.restart(environment: ["ETCLITE_FAILPOINT": "tree.write.begin:600000ms"])
-        #expect(try eventually { try server.client().metric("etclite_archive_lag_seconds{destination=\"dir\"}") ?? 0 > 0 })
+        #expect(
+            try eventually { try server.client().metric("etclite_archive_lag_seconds{destination=\"dir\"}") ?? 0 > 0 })
     }
 
     @Test func verifyAndRestoreRepeatAFailedFetchAndSayHowOldTheEndIs() throws {
@@ -95,7 +97,9 @@ struct ArchiverTests {
         try Server(testDir("data"), flags: flags(testDir)).stop()
         let files = try #require(HistoryFiles.timelines(in: testDir("archive")).first).path
         let failsFirst = "rmdir \(testDir("failed")) || { mkdir \(testDir("failed")); exit 1; }; "
-        let remote = ["--list-command", failsFirst + "ls \(files)", "--restore-command", failsFirst + "cp \(files)/%f %p"]
+        let remote = [
+            "--list-command", failsFirst + "ls \(files)", "--restore-command", failsFirst + "cp \(files)/%f %p",
+        ]
         for command in [["verify"], ["restore", "--data-dir", testDir("new")]] {
             let run = try Run(Program.offlineTool, command + remote)
             #expect(run.succeeded && run.text.contains(/archive ends.*s ago/), "\(run.text)")
@@ -121,7 +125,9 @@ struct ArchiverTests {
             Files.remove(member.directory)
             try Files.copy(member.directory + ".old", to: member.directory)
         }
-        for name in files.closed where name.contains(standby) && !early.contains(name) { Files.remove(files.path + "/" + name) }
+        for name in files.closed where name.contains(standby) && !early.contains(name) {
+            Files.remove(files.path + "/" + name)
+        }
         try run(writing: "another history")
         for member in cluster.members { try member.stop() }
         try cluster["b"].awaitLog("has a different history for the same indexes")
@@ -136,7 +142,8 @@ struct ArchiverTests {
         let command = "mkdir -p \(remote) && install %p \(copy) && mv \(copy) \(remote)/%f"
         let more = ["--history-retention", "1s", "--archive-command", command]
         let server = try Server(
-            spawning: testDir("data"), flags: flags(testDir) + more, environment: ["ETCLITE_FAILPOINT": failpoint + ":2"])
+            spawning: testDir("data"), flags: flags(testDir) + more,
+            environment: ["ETCLITE_FAILPOINT": failpoint + ":2"])
         let ledger = Ledger()
         if (try? server.waitUntilReady()) != nil {
             let load = Load(on: server.port, ledger, .init(writers: 1))
@@ -144,7 +151,8 @@ struct ArchiverTests {
             _ = server.child.wait(seconds: 40)
             try load.stop()
         }
-        try #require(server.child.termination == .signal(SIGKILL), "the failpoint was never reached: \(server.log.suffix(500))")
+        try #require(
+            server.child.termination == .signal(SIGKILL), "the failpoint was never reached: \(server.log.suffix(500))")
         try server.restart()
         try server.client().awaitArchived("command")
         server.kill()
@@ -153,7 +161,9 @@ struct ArchiverTests {
         try ledger.expectNoViolations(on: HistoryFiles.restore(testDir("archive"), into: testDir("restored")))
     }
 
-    @Test("Without a retention, the archive gets a base when it is turned on later, and local files go once they are archived")
+    @Test(
+        "Without a retention, the archive gets a base when it is turned on later, and local files go once they are archived"
+    )
     func archiveWithoutLocalHistoryIsRestorable() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: ["--history-retention", "0"])
@@ -173,7 +183,8 @@ struct ArchiverTests {
         #expect(try HistoryFiles.restore(testDir("archive"), into: testDir("restored")).files().files.count == 3)
     }
 
-    @Test("A large base snapshot is streamed beside writes, and the archive restores from it", arguments: [true, false])
+    @Test(
+        "A large base snapshot is streamed beside writes, and the archive restores from it", arguments: [true, false])
     func streamedBaseSnapshotIsRestorable(isKeptLocally: Bool) throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: ["--history-retention", "0"])
@@ -226,7 +237,8 @@ struct ArchiverTests {
         for (number, (timeline, keys)) in [
             (first, ["/first"]), (third, ["/first", "/forced", "/restored"]), (again, ["/again"]),
         ].enumerated() {
-            #expect(try HistoryFiles.restore(timeline, into: testDir("copy\(number)")).files().files.keys.sorted() == keys)
+            #expect(
+                try HistoryFiles.restore(timeline, into: testDir("copy\(number)")).files().files.keys.sorted() == keys)
         }
     }
 

@@ -3,7 +3,8 @@ import Testing
 
 @Suite(
     "The runbook for encryption at rest", .blocking,
-    .enabled(if: ControlPlane.isAvailable, "needs kube-apiserver and kubectl, which tools/setup installs with micromamba"))
+    .enabled(
+        if: ControlPlane.isAvailable, "needs kube-apiserver and kubectl, which tools/setup installs with micromamba"))
 struct EncryptionRunbookTests {
     @Test func noFileOfAnyMemberHasASecretInPlainTextAfterwards() throws {
         let testDir = try TestDirectory()
@@ -23,7 +24,8 @@ struct EncryptionRunbookTests {
 
         let runbook = try Runbook("encrypt-kubernetes-secrets", in: testDir)
         runbook.variables.merge(kubernetes.runbookVariables) { $1 }
-        try runbook.run("1.", ["ENCRYPTION": testDir("encryption.yaml"), "ETCDCTL_ENDPOINTS": cluster.members[0].clientURL])
+        try runbook.run(
+            "1.", ["ENCRYPTION": testDir("encryption.yaml"), "ETCDCTL_ENDPOINTS": cluster.members[0].clientURL])
         try kubernetes.restartServer(adding: ["--encryption-provider-config=" + testDir("encryption.yaml")])
         try runbook.run("2.")
         for member in cluster.members {

@@ -20,12 +20,14 @@ struct ErasureTests {
         return run.text
     }
 
-    /// Leaves secrets in cells, overflow pages and free pages, between keys that stay. Returns the revision of their deletion.
+    /// Leaves secrets in cells, overflow pages and free pages, between keys that stay. Returns the revision of their
+    /// deletion.
     @discardableResult
     private func writeAndDeleteSecrets(_ port: UInt16, compacts: Bool = true) throws -> Int64 {
         let client = V3JSONClient(port: port)
         for number in 0..<30 {
-            try #require(try client.put("/secret/\(number)", String(repeating: secret, count: [1, 20, 900][number % 3])) != nil)
+            try #require(
+                try client.put("/secret/\(number)", String(repeating: secret, count: [1, 20, 900][number % 3])) != nil)
             try #require(try client.put("/kept/\(number)", "kept") != nil)
         }
         // A query waits for the flush.
@@ -110,7 +112,8 @@ struct ErasureTests {
         #expect(try !require(server.port, "--user root:a forget --before now").contains("not compacted"))
         try server.stop()
         #expect(try files(server.directory) == [])
-        let restore = try Run(Program.offlineTool, ["restore", "--archive", testDir("archive"), "--to", "@5", "--dry-run"])
+        let restore = try Run(
+            Program.offlineTool, ["restore", "--archive", testDir("archive"), "--to", "@5", "--dry-run"])
         #expect(restore.succeeded, "the archive got the segment before it was removed: \(restore.text)")
     }
 
@@ -141,7 +144,8 @@ struct ErasureTests {
         try Files.write(Array(record.utf8), to: server.directory + "/member/forgotten")
         try server.restart(environment: ["ETCLITE_FAILPOINT": "log.erase.after-truncate"])
         try writeAndDeleteSecrets(server.port)
-        try #require(server.log.contains("run etclitectl forget again") && !server.log.contains("forgetting"), "\(server.log)")
+        try #require(
+            server.log.contains("run etclitectl forget again") && !server.log.contains("forgetting"), "\(server.log)")
         _ = try ctl(server.port, "forget --before now")
         try #require(server.child.wait(seconds: 20) == .signal(SIGKILL))
         try server.restart()
@@ -152,7 +156,8 @@ struct ErasureTests {
     @Test func forgetRemovesTheLeftoversOfAHistoryThatIsOff() throws {
         let server = try Server(testDir("data"), flags: ["--history-retention", "0"])
         try writeAndDeleteSecrets(server.port)
-        try FileManager.default.createDirectory(atPath: server.directory + "/member/history", withIntermediateDirectories: true)
+        try FileManager.default.createDirectory(
+            atPath: server.directory + "/member/history", withIntermediateDirectories: true)
         try Files.write(Array(secret.utf8), to: server.directory + "/member/history/log-1.db")
         #expect(try ctl(server.port, "forget --before @5").text.contains("use --before now"))
         try require(server.port, "forget --before now")
@@ -177,7 +182,8 @@ struct ErasureTests {
         let client = V3JSONClient(port: server.port)
         // Their compaction writes far more than the space that is left.
         for number in 0..<1000 {
-            _ = try client.put((number % 2 == 0 ? "/secret/a" : "/a") + "\(number)", String(repeating: "v", count: 1500))
+            _ = try client.put(
+                (number % 2 == 0 ? "/secret/a" : "/a") + "\(number)", String(repeating: "v", count: 1500))
         }
         let revision = try writeAndDeleteSecrets(server.port, compacts: false)
         try require(server.port, "defrag")
@@ -201,7 +207,8 @@ struct ErasureTests {
         let absent = cluster.followers(of: leader)[0]
         try writeAndDeleteSecrets(absent.port, compacts: false)
         absent.kill()
-        try FileManager.default.createDirectory(atPath: absent.directory + "/member/damaged", withIntermediateDirectories: true)
+        try FileManager.default.createDirectory(
+            atPath: absent.directory + "/member/damaged", withIntermediateDirectories: true)
         for name in ["damaged/tree.db", "history/old.db.rejected"] {
             try Files.write(Array(secret.utf8), to: absent.directory + "/member/" + name)
         }

@@ -15,7 +15,8 @@ struct HistoryFilterTests {
         let live = ["--endpoints", "127.0.0.1:\(store.server.port)", "--user", "root:r", "--command-timeout", "60s"]
         for (program, source) in [(Program.client, live), (Program.offlineTool, [store.server.directory])] {
             func run(_ flags: String) throws -> Run {
-                try Run(program, ["history"] + source + ["/", "--prefix", "--brief"] + flags.components(separatedBy: " "))
+                try Run(
+                    program, ["history"] + source + ["/", "--prefix", "--brief"] + flags.components(separatedBy: " "))
             }
             func changes(_ flags: String) throws -> [String] {
                 try run(flags).text.split(separator: "\n").filter { $0.contains("  index ") }
@@ -39,8 +40,10 @@ struct HistoryFilterTests {
             (#""users":[]"#, 3), (#""users":["eA=="]"#, 0), (#""actions":[9]"#, 2), (#""excluded":["L2E="]"#, 1),
         ] {
             let body = #"{"key":"AA==","rangeEnd":"AA==","after":0,"upTo":\#(try store.index()),\#(filter)}"#
-            let page = try Run("curl", ["-sS", "http://127.0.0.1:\(store.server.port)/etclite/inspect/v3/changes", "-d", body])
-                .text
+            let page = try Run(
+                "curl", ["-sS", "http://127.0.0.1:\(store.server.port)/etclite/inspect/v3/changes", "-d", body]
+            )
+            .text
             #expect(page.ranges(of: #""key":"#).count == count, "\(page)")
         }
     }

@@ -28,7 +28,9 @@ struct HostileHistoryTests {
         let name = Array(victim.utf8)
         var journal = magic + numbers(0, 0, Files.size(segment) / 4096, 512, 4096)
         journal += [UInt8](repeating: 0, count: 512 - journal.count)
-        for part in [numbers(262_145), name, numbers(name.count, name.reduce(0) { $0 + Int($1) }), magic] { journal += part }
+        for part in [numbers(262_145), name, numbers(name.count, name.reduce(0) { $0 + Int($1) }), magic] {
+            journal += part
+        }
         try Files.write(journal, to: segment + "-journal")
 
         let run = try Program.etcliteutl("verify", testDir("archive"))
@@ -45,7 +47,9 @@ struct HostileHistoryTests {
             try Program.etcliteutl("verify", testDir("archive")),
             try Program.etcliteutl("restore", "--archive", testDir("archive"), "--data-dir", testDir("new")),
         ] {
-            #expect(!run.succeeded && run.text.contains("\(path) is corrupt at its zstd frame: it is truncated"), "\(run.text)")
+            #expect(
+                !run.succeeded && run.text.contains("\(path) is corrupt at its zstd frame: it is truncated"),
+                "\(run.text)")
         }
     }
 

@@ -25,7 +25,8 @@ struct LastCopyTests {
         var status = statvfs()
         statvfs(disk.path, &status)
         try Files.write(
-            [UInt8](repeating: 1, count: Int(status.f_bavail * status.f_frsize) - (12 << 20)), to: disk.path + "/filler")
+            [UInt8](repeating: 1, count: Int(status.f_bavail * status.f_frsize) - (12 << 20)), to: disk.path + "/filler"
+        )
         try #require(try eventually { try client.metric("etclite_history_allowed_bytes") == 0 })
         try #require(try client.put("/other", "meanwhile").isSuccess)
         try server.stop()
@@ -35,7 +36,9 @@ struct LastCopyTests {
     @Test(arguments: ["history", "log.db.end"])
     func memberWithoutDatabasesDoesNotStart(remaining: String) throws {
         let server = try makeMember()
-        for name in Files.names(testDir("data/member")) where name != remaining { Files.remove(testDir("data/member/" + name)) }
+        for name in Files.names(testDir("data/member")) where name != remaining {
+            Files.remove(testDir("data/member/" + name))
+        }
         try server.respawn()
         try #require(throws: Failure.self) { try server.waitUntilReady() }
         try #require(server.messages.last?.contains("\(remaining) exists but") == true, "\(server.log)")
@@ -69,7 +72,8 @@ struct LastCopyTests {
     }
 
     @Test(arguments: [
-        "gzip $T/*", "gzip $(ls $T/* | tail -1); rm -r $OLD", "tar cf $T.tar $T; rm -r $T", "rm -r $T; ln -s unmounted $T",
+        "gzip $T/*", "gzip $(ls $T/* | tail -1); rm -r $OLD", "tar cf $T.tar $T; rm -r $T",
+        "rm -r $T; ln -s unmounted $T",
         "for f in $T/*; do mv $f $T.${f#*/}.age; done; rmdir $T",
     ])
     func unreadableNewestFilesFailVerifyAndRestore(command: String) throws {
@@ -84,14 +88,16 @@ struct LastCopyTests {
         }
         try #require(try Program.etcliteutl("verify", archive).succeeded)
         let new = try #require(Files.names(archive).first { $0 != old })
-        try #require(try Run("/bin/sh", ["-ec", "cd \(archive); " + command], environment: ["T": new, "OLD": old]).succeeded)
+        try #require(
+            try Run("/bin/sh", ["-ec", "cd \(archive); " + command], environment: ["T": new, "OLD": old]).succeeded)
         let verify = try Program.etcliteutl("verify", archive)
         #expect(verify.termination == .exit(1) && verify.text.contains(new), "\(verify.text)")
         #expect(try !Program.etcliteutl("restore", "--archive", archive, "--data-dir", testDir("new")).succeeded)
     }
 
     @Test(arguments: [
-        "UPDATE changes SET previous_value = x'00' WHERE change = 2", "UPDATE changes SET key = x'2f78' WHERE change = 1",
+        "UPDATE changes SET previous_value = x'00' WHERE change = 2",
+        "UPDATE changes SET key = x'2f78' WHERE change = 1",
         "DELETE FROM changes WHERE change = 2", "UPDATE log SET last_change = 0",
     ])
     func verifyFindsChangesThatDifferFromTheEntries(sql: String) throws {
@@ -129,7 +135,8 @@ struct LastCopyTests {
     func serverInAnotherContainerIsNotTakenForStopped() throws {
         let server = try Server(testDir("data"))
         let run = try Run(
-            "unshare", PIDNamespace.flags + [Program.offlineTool, "compact", server.directory, "--into", testDir("new")])
+            "unshare",
+            PIDNamespace.flags + [Program.offlineTool, "compact", server.directory, "--into", testDir("new")])
         #expect(run.text.contains("a server is running"), "\(run.text)")
         server.kill()
     }

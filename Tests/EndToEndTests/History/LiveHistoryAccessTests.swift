@@ -23,7 +23,8 @@ struct LiveHistoryAccessTests {
         for words in Self.v3Accounts {
             try #require(
                 try Run(
-                    Program.client, ["--endpoints", "127.0.0.1:\(member.server.port)"] + words, environment: ["ETCDCTL_API": "3"]
+                    Program.client, ["--endpoints", "127.0.0.1:\(member.server.port)"] + words,
+                    environment: ["ETCDCTL_API": "3"]
                 ).succeeded)
         }
         try member.ctl("--user", "root:r", "del", "/", "--prefix")
@@ -31,7 +32,9 @@ struct LiveHistoryAccessTests {
 
         let history = try member.inspect("--user", "alice:a", "history", "/", "--prefix")
         #expect(
-            try history.changes() == ["put /app/_hidden - 1", "put /app/k - 1", "delete /app/_hidden 1 -", "delete /app/k 1 -"])
+            try history.changes() == [
+                "put /app/_hidden - 1", "put /app/k - 1", "delete /app/_hidden 1 -", "delete /app/k 1 -",
+            ])
         #expect(history.objects.last?["user"] as? String == "root" && history.run.text.contains("left out"))
         let filtered = try member.inspect("--user", "alice:a", "history", "/", "--prefix", "--by", "root")
         #expect(try filtered.changes() == ["delete /app/_hidden 1 -", "delete /app/k 1 -"])
@@ -84,10 +87,15 @@ struct LiveHistoryAccessTests {
         #expect(try keys("-u", "alice:a", "diff", "--from", "0") == ["/app", "/app/k"])
         #expect(try keys("-u", "alice:a", "history", "/app/_hidden") == ["/app/_hidden"])
         #expect(try keys("history", "/", "--prefix") == ["/app/k"])
-        #expect(try keys("-u", "root:r", "diff", "--from", "0") == ["/a-secret", "/app", "/app/_hidden", "/app/k", "/z-secret"])
+        #expect(
+            try keys("-u", "root:r", "diff", "--from", "0") == [
+                "/a-secret", "/app", "/app/_hidden", "/app/k", "/z-secret",
+            ])
         #expect(try member.inspect("-u", "alice:a", "du", "--v2").rows("groups", "prefix", "keys") == ["/app/ 1"])
         #expect(try member.inspect("-u", "root:r", "top", "--duration", "1ms").run.succeeded)
-        for denied in [["-u", "alice:wrong", "du", "--v2"], ["history", "/a-secret", "--v2"], ["-u", "root:r", "du"], ["top"]] {
+        for denied in [
+            ["-u", "alice:wrong", "du", "--v2"], ["history", "/a-secret", "--v2"], ["-u", "root:r", "du"], ["top"],
+        ] {
             #expect(try InspectOutput(port: member.server.port, denied).fails(saying: "permission denied"), "\(denied)")
         }
     }
@@ -104,7 +112,8 @@ struct LiveHistoryAccessTests {
         func run(_ words: [String], as name: String, api: String = "3") throws -> Run {
             let flags = api == "3" ? ["--cacert", "--cert", "--key"] : ["--ca-file", "--cert-file", "--key-file"]
             let files = zip(flags, ["ca", name, name + "-key"]).flatMap { [$0, "\(member.certificates)/\($1).pem"] }
-            return try Run(Program.client, files + ["--endpoints", member.url] + words, environment: ["ETCDCTL_API": api])
+            return try Run(
+                Program.client, files + ["--endpoints", member.url] + words, environment: ["ETCDCTL_API": api])
         }
         for words in Self.v3Accounts + [["put", "/app/k", "1"], ["put", "/secret", "1"]] {
             try #require(try run(words, as: "root").succeeded)
@@ -147,7 +156,8 @@ struct LiveHistoryAccessTests {
         _ = try send("PUT", "/v2/auth/enable", "")
         #expect(try send("POST", "/etclite/inspect/v2/status", "{}").contains("windows"))
         #expect(
-            try send("POST", "/etclite/inspect/v2/status", "{}", ["X-Forwarded-For: 192.0.2.1"]).contains("permission denied"))
+            try send("POST", "/etclite/inspect/v2/status", "{}", ["X-Forwarded-For: 192.0.2.1"]).contains(
+                "permission denied"))
     }
 
     @Test func aUserWhoMayNotWriteCannotFillTheHistoryThroughUnlockOrResign() throws {
@@ -155,7 +165,8 @@ struct LiveHistoryAccessTests {
         for words in Self.v3Accounts {
             try #require(
                 try Run(
-                    Program.client, ["--endpoints", "127.0.0.1:\(member.server.port)"] + words, environment: ["ETCDCTL_API": "3"]
+                    Program.client, ["--endpoints", "127.0.0.1:\(member.server.port)"] + words,
+                    environment: ["ETCDCTL_API": "3"]
                 ).succeeded)
         }
         let token = try #require(
@@ -167,7 +178,8 @@ struct LiveHistoryAccessTests {
         ] {
             let url = "http://127.0.0.1:\(member.server.port)/v3/\(path)"
             #expect(
-                try Run("curl", ["-sS", "-H", "Authorization: \(token)", url, "-d", json]).text.contains("permission denied"))
+                try Run("curl", ["-sS", "-H", "Authorization: \(token)", url, "-d", json]).text.contains(
+                    "permission denied"))
         }
         try member.ctl("--user", "root:r", "put", "/later-key", "1")
         let history = HistoryFiles(of: member.server)

@@ -35,7 +35,9 @@ struct LiveHistoryClusterTests {
         for member in cluster.running where member !== new { member.kill() }
         #expect(try InspectOutput(port: new.port, query).fails(saying: "--consistency s"))
         let alone = try InspectOutput(port: new.port, query + ["--consistency", "s"])
-        #expect(alone.fails(saying: "beyond the retained history") && alone.printedChanges == ["put /k 1 2"], "\(alone.run.text)")
+        #expect(
+            alone.fails(saying: "beyond the retained history") && alone.printedChanges == ["put /k 1 2"],
+            "\(alone.run.text)")
         #expect(alone.run.text.contains("connection refused"))
     }
 
@@ -67,7 +69,9 @@ struct LiveHistoryClusterTests {
 
         for member in [a, b, c] {
             #expect(
-                try InspectOutput(port: member.port, ["history", "/k"]).changes() == ["put /k - 1", "put /k 1 2", "put /k 2 3"])
+                try InspectOutput(port: member.port, ["history", "/k"]).changes() == [
+                    "put /k - 1", "put /k 1 2", "put /k 2 3",
+                ])
             let diff = try InspectOutput(port: member.port, ["diff", "/", "--from", "1h ago"])
             #expect(try diff.changes() == ["added /early - 1", "added /k - 3", "added /late - 3"])
         }

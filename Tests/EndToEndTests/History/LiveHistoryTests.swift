@@ -46,7 +46,9 @@ struct LiveHistoryTests {
         for key in ["/d/a", "/d/s/_b", "/d2"] { try member.v2.put(key, "v") }
         try member.remove("/d")
         try member.v2.put("/ttl", "t", ["ttl": "1"])
-        let puts = ["/l/1", "/l/2"].map { ["request_put": ["key": V3JSONClient.base64($0), "value": "eA==", "lease": "7"]] }
+        let puts = ["/l/1", "/l/2"].map {
+            ["request_put": ["key": V3JSONClient.base64($0), "value": "eA==", "lease": "7"]]
+        }
         // After a pause, the lease may have expired before the transaction, which then changes nothing.
         let isAttached = try eventually {
             guard try member.v3.call("lease/grant", ["ID": "7", "TTL": "3"]) != nil else { return false }
@@ -55,8 +57,11 @@ struct LiveHistoryTests {
         try #require(isAttached)
         try #require(try eventually { try member.values().isEmpty && member.v2.get("/ttl").status == 404 })
 
-        let deletions = try member.inspect("history", "/d/", "--prefix", "--v2").changes().filter { $0.hasPrefix("delete") }
-        #expect(deletions.sorted() == ["delete /d dir -", "delete /d/a v -", "delete /d/s dir -", "delete /d/s/_b v -"])
+        let deletions = try member.inspect("history", "/d/", "--prefix", "--v2").changes().filter {
+            $0.hasPrefix("delete")
+        }
+        #expect(
+            deletions.sorted() == ["delete /d dir -", "delete /d/a v -", "delete /d/s dir -", "delete /d/s/_b v -"])
         #expect(try member.inspect("history", "ttl", "--v2").changes() == ["set /ttl - t", "expire /ttl t -"])
         #expect(try member.inspect("diff", "/", "--v2", "--from", "0").changes() == ["added /d2 - v"])
         let expired = try member.inspect("history", "/l/", "--prefix").changes().dropFirst(2)
@@ -83,7 +88,8 @@ struct LiveHistoryTests {
         let member = try RevertFixture()
         for _ in 1...5 {
             let revision = try #require(try member.v3.put("k", "v"))
-            let position = try member.v2.request("POST", "/etclite/inspect/v3/position", json: #"{"revision":\#(revision)}"#)
+            let position = try member.v2.request(
+                "POST", "/etclite/inspect/v3/position", json: #"{"revision":\#(revision)}"#)
             #expect(position.status == 200, "\(position.text)")
             let status = try member.v2.request("POST", "/etclite/inspect/v3/status", json: "")
             let windows = (try JSONSerialization.jsonObject(with: Data(status.body)) as? [String: Any])?["windows"]
@@ -101,7 +107,9 @@ struct LiveHistoryTests {
             ("changes", #"{"after":2,"upTo":1}"#), ("differences", #"{"after":0,"upTo":\#(max)}"#), ("position", "{}"),
             ("position", #"{"index":\#(max)}"#), ("status", String(repeating: "[", count: 100_000)),
         ] {
-            #expect(try member.v2.request("POST", "/etclite/inspect/v3/" + query, json: body).status == 400, "\(body.prefix(60))")
+            #expect(
+                try member.v2.request("POST", "/etclite/inspect/v3/" + query, json: body).status == 400,
+                "\(body.prefix(60))")
         }
         let extremes =
             #"{"key":"aw==","after":0,"upTo":\#(try member.index()),"skip":\#(Int.max),"limit":\#(Int.min),"depth":-1}"#
@@ -157,7 +165,9 @@ struct LiveHistoryTests {
         try member.server.stop()
         try member.server.restart()
         let directory = member.server.directory + "/member/history/"
-        func closed() -> String? { Files.names(directory).sorted().first { $0.wholeMatch(of: /log-0+1-\d+-\w+\.db/) != nil } }
+        func closed() -> String? {
+            Files.names(directory).sorted().first { $0.wholeMatch(of: /log-0+1-\d+-\w+\.db/) != nil }
+        }
         try #require(eventually { closed() != nil })
         // The archiver's first step would set a corrupt segment aside, so the corruption must come after it.
         try #require(try eventually { try member.server.client().metric("etclite_history_bytes") ?? 0 > 0 })
@@ -178,7 +188,8 @@ struct LiveHistoryTests {
         _ = try client.put("/app/a", "1")
         #expect(try InspectOutput(port: server.port, ["history", "/app/a"]).changes() == ["put /app/a - 1"])
         try disk.whileFull("filler") {
-            try #require(try eventually(within: 60) { try client.put("/app/b", String(repeating: "v", count: 100_000)) == nil })
+            try #require(
+                try eventually(within: 60) { try client.put("/app/b", String(repeating: "v", count: 100_000)) == nil })
             #expect(try InspectOutput(port: server.port, ["du"]).rows("groups", "prefix") == ["/app/"])
             #expect(try InspectOutput(port: server.port, ["status", "--consistency", "s"]).run.succeeded)
         }

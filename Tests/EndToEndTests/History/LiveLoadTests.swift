@@ -11,7 +11,8 @@ struct LiveLoadTests {
         for (key, value) in values { try member.v2.put(key, value) }
         for api in [[], ["--v2"]] {
             func groups(_ arguments: String...) throws -> [String] {
-                try InspectOutput(port: member.server.port, ["du"] + arguments + api).rows("groups", "prefix", "keys", "bytes")
+                try InspectOutput(port: member.server.port, ["du"] + arguments + api).rows(
+                    "groups", "prefix", "keys", "bytes")
             }
             #expect(try groups() == ["/a/ 2 1012", "/a-b/ 1 7", "/c 1 2"])
             #expect(try groups("/a/") == ["/a/1 1 1004", "/a/s/ 1 8"])
@@ -53,7 +54,8 @@ struct LiveLoadTests {
             _ = try v2.get("/tree/k")
             if hasGRPCClient {
                 _ = try Run(
-                    "etcdctl", ["--endpoints", "127.0.0.1:\(a.port)", "get", "/grpc/k"], environment: ["ETCDCTL_API": "3"])
+                    "etcdctl", ["--endpoints", "127.0.0.1:\(a.port)", "get", "/grpc/k"],
+                    environment: ["ETCDCTL_API": "3"])
             }
         }
         let first = #"{"milliseconds":3000,"members":2,"prefixes":[{"prefix":"/hot/dir/","api":"v3","reads":"#

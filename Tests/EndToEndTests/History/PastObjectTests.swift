@@ -90,9 +90,11 @@ struct PastObjectTests {
             "\(Program.client) --endpoints 127.0.0.1:\(store.server.port) --command-timeout 60s kube revert --since \(index) -n shop --wait 0s "
         for form in ["--yes", "--script | sh"] {
             let run = try Run(
-                "/bin/sh", ["-c", "PATH=$PATH:/bin; " + revert + form], environment: kubernetes.runbookVariables, seconds: 120)
+                "/bin/sh", ["-c", "PATH=$PATH:/bin; " + revert + form], environment: kubernetes.runbookVariables,
+                seconds: 120)
             #expect(try contents() == before && run.succeeded, "\(run.text)")
-            let managers = try kubectl("get -n shop deploy/a --show-managed-fields -o jsonpath={..manager}").split(separator: " ")
+            let managers = try kubectl("get -n shop deploy/a --show-managed-fields -o jsonpath={..manager}").split(
+                separator: " ")
             // The controller has the status, once it has started.
             #expect(managers.filter { $0 != "kube-controller-manager" } == ["kubectl-create"])
             try kubectl("set image -n shop deploy/a old=new")
@@ -102,9 +104,12 @@ struct PastObjectTests {
         try kubectl("set env -n shop deploy/a MODE=bad")
         let between = Date().ISO8601Format(.init(includingFractionalSeconds: true))
         for since in [clean, between] {
-            let arguments = ["--endpoints", "127.0.0.1:\(store.server.port)", "--command-timeout", "60s", "kube", "revert"]
+            let arguments = [
+                "--endpoints", "127.0.0.1:\(store.server.port)", "--command-timeout", "60s", "kube", "revert",
+            ]
             let run = try Run(
-                Program.client, arguments + ["--since", since, "-n", "shop", "--wait", "0s", "--yes", "deployment", "a"],
+                Program.client,
+                arguments + ["--since", since, "-n", "shop", "--wait", "0s", "--yes", "deployment", "a"],
                 environment: kubernetes.runbookVariables, seconds: 120)
             #expect(since == clean ? run.succeeded : run.text.contains("an earlier revert"), "\(run.text)")
             let stored = try kubectl("get -n shop deploy/a --show-managed-fields -o json")
@@ -125,9 +130,12 @@ struct PastObjectTests {
         let store = try RevertFixture()
         let key = "/registry/secrets/default/db"
         try store.put([key: object("Secret", "db", #","data":{"password":"bmV3bmV3"}"#)])
-        var outputs = [try store.ctl("history", key, "-w", "json"), try store.ctl("diff", "--from", "@1", "-w", "json")]
+        var outputs = [
+            try store.ctl("history", key, "-w", "json"), try store.ctl("diff", "--from", "@1", "-w", "json"),
+        ]
         for words in [["history", key], ["diff", "--from", "@1"], ["log"], ["ls", "--v3"], ["get", key, "--v3"]] {
-            outputs.append(try Run(Program.offlineTool, [words[0], store.server.directory, "--json"] + words[1...]).text)
+            outputs.append(
+                try Run(Program.offlineTool, [words[0], store.server.directory, "--json"] + words[1...]).text)
         }
         for text in outputs { #expect(text.contains(#""hidden""#) && !text.contains("bmV3bmV3"), "\(text)") }
     }
@@ -140,7 +148,9 @@ struct PastObjectTests {
         for command in ["get", "get -o json", "history", "history -o json"] {
             let line = command + " secret db --etcd-prefix /k3s"
             let hidden = try kube(store, line)
-            #expect(hidden.succeeded && hidden.text.contains("password") && !hidden.text.contains("bmV3bmV3"), "\(hidden.text)")
+            #expect(
+                hidden.succeeded && hidden.text.contains("password") && !hidden.text.contains("bmV3bmV3"),
+                "\(hidden.text)")
             #expect(try kube(store, line + " --show-secrets").text.contains("bmV3bmV3"))
         }
         try store.put(["/registry/secrets/default/db": "k8s:enc:aescbc:v1:key1:bytes"])
@@ -153,7 +163,10 @@ struct PastObjectTests {
         let ordered = [
             ("/registry/namespaces/shop", object("Namespace", "shop", metadata: terminating)),
             ("/registry/zoo.example.com/databases/shop/db", object("Database", "db")),
-            ("/registry/configmaps/shop/b", object("ConfigMap", "b", metadata: #","ownerReferences":[{"uid":"uid-db"}]"#)),
+            (
+                "/registry/configmaps/shop/b",
+                object("ConfigMap", "b", metadata: #","ownerReferences":[{"uid":"uid-db"}]"#)
+            ),
             ("/registry/configmaps/shop/a", "k8s:enc:aescbc:v1:key1:bytes"),
         ]
         try store.put(Dictionary(uniqueKeysWithValues: ordered), batch: 1)
@@ -168,12 +181,15 @@ struct PastObjectTests {
         try store.delete(ordered[2].0)
         #expect(try store.revert("/registry/configmaps/", "--to", to, "--dry-run").text.contains(warning))
         try store.put([ordered[0].0: object("Namespace", "shop")])
-        #expect(try store.revert("/registry/configmaps/", "--to", to, "--dry-run").text.contains("whose owner was deleted"))
+        #expect(
+            try store.revert("/registry/configmaps/", "--to", to, "--dry-run").text.contains("whose owner was deleted"))
     }
 
     @Test func kubeRevertSuggestsNoRetryAfterAConflict() throws {
         let store = try RevertFixture()
-        for value in 1...3 { try store.put(["/registry/configmaps/n/c": object("ConfigMap", "c", #","data":\#(value)"#)]) }
+        for value in 1...3 {
+            try store.put(["/registry/configmaps/n/c": object("ConfigMap", "c", #","data":\#(value)"#)])
+        }
         let run = try kube(store, "revert --since @2 --until @3 --yes")
         #expect(run.termination == .exit(1) && run.text.hasSuffix("see `etclitectl kube history`\n"), "\(run.text)")
     }
@@ -197,7 +213,9 @@ struct PastObjectTests {
 
     @Test func kubeRevertLeavesANewObjectAndPrintsACommandThatSelectsIt() throws {
         let store = try RevertFixture()
-        for value in 1...2 { try store.put(["/registry/configmaps/n/c": object("ConfigMap", "c", #","data":\#(value)"#)]) }
+        for value in 1...2 {
+            try store.put(["/registry/configmaps/n/c": object("ConfigMap", "c", #","data":\#(value)"#)])
+        }
         let run = try kube(store, "revert --since @1 --yes")
         #expect(run.termination == .exit(1) && run.text.contains("left  configmaps c -n n"), "\(run.text)")
         let command = try #require(run.text.firstMatch(of: /anyway: etclitectl kube (.*) --endpoints/))
@@ -224,7 +242,8 @@ struct PastObjectTests {
         for values in [2...3, 4...4, 5...5] {
             let client = V3JSONClient(port: store.server.port)
             for value in values {
-                let revision = try client.put("/registry/configmaps/n/c", object("ConfigMap", "c", #","data":\#(value)"#))
+                let revision = try client.put(
+                    "/registry/configmaps/n/c", object("ConfigMap", "c", #","data":\#(value)"#))
                 try #require(revision == Int64(value))
             }
             try store.server.stop()
@@ -237,10 +256,13 @@ struct PastObjectTests {
         try store.server.restart()
 
         let run = try kube(store, "revert --since @2 --dry-run")
-        #expect(run.termination == .exit(1) && run.text.contains("earliest possible start is --since @4."), "\(run.text)")
+        #expect(
+            run.termination == .exit(1) && run.text.contains("earliest possible start is --since @4."), "\(run.text)")
         for selection in ["--since @4", "--since @2 --until @3"] {
             let text = try kube(store, "revert --dry-run " + selection).text
-            #expect(text.contains("configmaps c -n n") && !text.contains("earliest possible start"), "\(selection): \(text)")
+            #expect(
+                text.contains("configmaps c -n n") && !text.contains("earliest possible start"), "\(selection): \(text)"
+            )
         }
     }
 
@@ -255,6 +277,7 @@ struct PastObjectTests {
         let pipeline = #"{ echo 'kubectl() { cat; }'; script -qec "$0 --since @2 --wait 0s --script" /dev/null; } | sh"#
         let run = try Run("sh", ["-c", pipeline, command], environment: ["TERM": "xterm"])
         #expect(
-            run.succeeded && run.text == "Checking for 0 s that the values stay.\nDone: the values are back.\n", "\(run.text)")
+            run.succeeded && run.text == "Checking for 0 s that the values stay.\nDone: the values are back.\n",
+            "\(run.text)")
     }
 }

@@ -59,7 +59,8 @@ struct PruningTests {
         for name in all[0].bases { try #require(truncate(all[0].path + "/" + name, 100) == 0) }
         let run = try Program.etcliteutl("prune", archive, "--retention", "1s")
         #expect(!run.succeeded && run.text.contains("it is truncated"), "\(run.text)")
-        #expect(all[0].closed == before[0] && all[1].closed.count < before[1].count && all[1].closed.last == before[1].last)
+        #expect(
+            all[0].closed == before[0] && all[1].closed.count < before[1].count && all[1].closed.last == before[1].last)
         #expect(try Program.etcliteutl("verify", all[1].path).succeeded)
     }
 
@@ -85,13 +86,15 @@ struct PruningTests {
         #expect(dry.succeeded && Files.names(timeline.path) == before, "\(dry.text)")
         for removed in 1...2 {
             let killed = try Run(Program.offlineTool, arguments, environment: ["ETCLITE_FAILPOINT": "prune.removed"])
-            #expect(killed.termination == .signal(SIGKILL) && Files.names(timeline.path).count == before.count - removed)
+            #expect(
+                killed.termination == .signal(SIGKILL) && Files.names(timeline.path).count == before.count - removed)
             #expect(try Program.etcliteutl("verify", archive).succeeded)
         }
         #expect(try Run(Program.offlineTool, arguments).succeeded)
         #expect(Files.names(timeline.path) == before.filter { !dry.text.contains($0) })
         try expectPrunedAndRestorable(keys: keys)
         #expect(
-            try Program.etcliteutl("prune", testDir("data/member/history"), "--retention", "1s").text.contains("only an archive"))
+            try Program.etcliteutl("prune", testDir("data/member/history"), "--retention", "1s").text.contains(
+                "only an archive"))
     }
 }

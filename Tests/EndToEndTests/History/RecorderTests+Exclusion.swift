@@ -41,7 +41,9 @@ extension RecorderTests {
         try expectIncludedKeys(at: 11)
         recorder?.kill()
         try tool("check", directory)
-        #expect(try Files.containing("HIDDEN", below: directory) == [] && Files.containing("VISIBLE", below: directory) != [])
+        #expect(
+            try Files.containing("HIDDEN", below: directory) == []
+                && Files.containing("VISIBLE", below: directory) != [])
         #expect(try StoreView(directory).excludedPrefixes.count == 2)
     }
 
@@ -82,7 +84,9 @@ extension RecorderTests {
         try catchUp()
         recorder?.send(SIGTERM)
         try #require(recorder?.wait(seconds: 30) == .exit(0), "\(log)")
-        var outputs = [try tool("restore", "--archive", testDir("archive"), "--to", "@2", "--data-dir", testDir("past"))]
+        var outputs = [
+            try tool("restore", "--archive", testDir("archive"), "--to", "@2", "--data-dir", testDir("past"))
+        ]
         for command in ["backup", "export"] {
             outputs.append(try tool(command, directory, testDir(command + ".db")))
             outputs.append(try tool("restore", testDir(command + ".db"), "--data-dir", testDir(command)))
@@ -105,7 +109,8 @@ extension RecorderTests {
         #expect(try prefixes(of: "archive") == ["/s/", "t"])
         for flags in [[], Self.excluding + ["--exclude-prefix", "/a"]] {
             try record(flags)
-            #expect(recorder?.wait(seconds: 30) == .exit(1) && log.contains("excludes /s/, t, and cannot change"), "\(log)")
+            #expect(
+                recorder?.wait(seconds: 30) == .exit(1) && log.contains("excludes /s/, t, and cannot change"), "\(log)")
         }
     }
 }

@@ -35,7 +35,8 @@ extension RecorderTests {
         link.set(.stallAt("slowslow"), from: FaultNetwork.unidentified, to: "etcd")
         try write(put("new", "UNCONFIRMED"))
         try record(
-            ["--archive-dir", testDir("archive")], endpoints: "127.0.0.1:\(link.proxy(of: "etcd", forwardingTo: etcd.port))")
+            ["--archive-dir", testDir("archive")],
+            endpoints: "127.0.0.1:\(link.proxy(of: "etcd", forwardingTo: etcd.port))")
         try write(delete("z"))
         try #require(eventually { metric("revision") == 4 }, "\(log)")
         #expect(metric("confirmed_revision") == 2 && passes("/livez") && !passes("/readyz"))
@@ -57,12 +58,16 @@ extension RecorderTests {
         switch interruption {
         case "kill":
             for command in ["compact", "replay"] {
-                #expect(try Program.etcliteutl(command, directory, "--into", testDir(command)).text.contains("unconfirmed"))
+                #expect(
+                    try Program.etcliteutl(command, directory, "--into", testDir(command)).text.contains("unconfirmed"))
             }
             #expect(
-                try Program.etcliteutl("replay", directory, "--to", "@3", "--into", testDir("late")).text.contains("unconfirmed"))
+                try Program.etcliteutl("replay", directory, "--to", "@3", "--into", testDir("late")).text.contains(
+                    "unconfirmed"))
             try tool("replay", directory, "--to", "@2", "--into", testDir("early"))
-            #expect(try Program.etcliteutl("salvage", directory, "--into", testDir("salvaged")).text.contains("unconfirmed"))
+            #expect(
+                try Program.etcliteutl("salvage", directory, "--into", testDir("salvaged")).text.contains("unconfirmed")
+            )
             for name in ["early", "salvaged"] { #expect(try recordedKeys(in: testDir(name)) == etcdKeys(at: 2)) }
             try record()
         case "stray":
@@ -98,7 +103,9 @@ extension RecorderTests {
     }
 
     /// The only key that differs is deleted later, so a comparison at a later revision would succeed.
-    @Test("The changes of a replaced cluster stay neither in the old timeline nor in its archive", arguments: [false, true])
+    @Test(
+        "The changes of a replaced cluster stay neither in the old timeline nor in its archive",
+        arguments: [false, true])
     func failedComparisonDiscardsChanges(isKilled: Bool) throws {
         try recordRevisionTwo()
         let before = try etcdKeys()

@@ -45,7 +45,8 @@ final class RecorderTests {
     func catchUp(to wanted: Int64? = nil) throws {
         let revision = try wanted ?? revision()
         try #require(
-            eventually { log.contains(" after revision ") && metric("confirmed_revision") == revision }, "\(revision): \(log)")
+            eventually { log.contains(" after revision ") && metric("confirmed_revision") == revision },
+            "\(revision): \(log)")
     }
 
     @discardableResult
@@ -82,7 +83,8 @@ final class RecorderTests {
         let response = try call("kv/range", ["key": "AA==", "range_end": "AA==", "revision": revision])
         return (response["kvs"] as? [[String: String]] ?? []).map {
             let state = V3JSONClient.KeyState($0)
-            return "\(state.key) \(state.value) \(state.created) \(state.modified) \($0["version"] ?? "") \($0["lease"] ?? "0")"
+            return
+                "\(state.key) \(state.value) \(state.created) \(state.modified) \($0["version"] ?? "") \($0["lease"] ?? "0")"
         }
     }
 
@@ -107,7 +109,8 @@ final class RecorderTests {
         for step in 0..<10 {
             let number = round * 10 + step
             try write(
-                put("k\(number * 7 % 31)", "v\(number)", lease: step % 3 == 0 ? round : 0), delete("k\((number * 7 + 5) % 31)"))
+                put("k\(number * 7 % 31)", "v\(number)", lease: step % 3 == 0 ? round : 0),
+                delete("k\((number * 7 + 5) % 31)"))
             try write(put("a\(number % 23)", step == 0 ? "" : "\(number)"))
         }
         try write(delete("a1", upTo: "a13"))
@@ -121,7 +124,9 @@ final class RecorderTests {
         let first = try revision()
         try record()
         try catchUp()
-        let points = ["log.append.before-commit", "log.append.after-commit", "history.before-commit", "tree.write.before-commit"]
+        let points = [
+            "log.append.before-commit", "log.append.after-commit", "history.before-commit", "tree.write.before-commit",
+        ]
         for (round, point) in zip(4..., points) {
             try record(environment: ["ETCLITE_FAILPOINT": point])
             try churn(round)
@@ -152,7 +157,8 @@ final class RecorderTests {
         recorder?.kill()
         let port = etcd.port
         DispatchQueue.concurrentPerform(iterations: 3100) { number in
-            _ = try? V3JSONClient(port: port).call("kv/put", ["key": V3JSONClient.base64("k\(number % 7)"), "value": "dg=="])
+            _ = try? V3JSONClient(port: port).call(
+                "kv/put", ["key": V3JSONClient.base64("k\(number % 7)"), "value": "dg=="])
         }
         try record()
         try awaitLog("caught up from revision 2 to 3002")
@@ -168,7 +174,8 @@ final class RecorderTests {
         try call("lease/grant", ["ID": 1, "TTL": 900])
         let padding = String(repeating: "x", count: 1000)
         for start in stride(from: 1000, to: 2200, by: 100) {
-            try call("kv/txn", ["success": (start..<start + 100).map { put("k\($0)\(padding)", lease: $0 % 7 < 2 ? 1 : 0) }])
+            try call(
+                "kv/txn", ["success": (start..<start + 100).map { put("k\($0)\(padding)", lease: $0 % 7 < 2 ? 1 : 0) }])
         }
         try record(environment: ["ETCLITE_LARGE_DELETION_KEYS": "200", "ETCLITE_RECORDER_WHOLE_BYTES": "500000"])
         try catchUp()
@@ -226,7 +233,8 @@ final class RecorderTests {
     }
 
     @Test(
-        "A replaced cluster starts a new timeline, and the old one stays", arguments: ["empty", "ahead", "compacted", "other ID"])
+        "A replaced cluster starts a new timeline, and the old one stays",
+        arguments: ["empty", "ahead", "compacted", "other ID"])
     func replacedClusterStartsNewTimeline(kind: String) throws {
         try startEtcd()
         try record()
@@ -258,7 +266,8 @@ final class RecorderTests {
     @Test("One endpoint of another cluster does not end the timeline, and a restart does not reset the lag")
     func wrongEndpointKeepsTimeline() throws {
         let stray = try ManualMember("stray", in: testDir)
-        try stray.spawn(bootstrapFlags: ["--initial-cluster", "stray=\(stray.peerURL)"] + Self.quickElection, program: "etcd")
+        try stray.spawn(
+            bootstrapFlags: ["--initial-cluster", "stray=\(stray.peerURL)"] + Self.quickElection, program: "etcd")
         try startEtcd()
         try write(put("a"))
         try record()
@@ -379,12 +388,14 @@ final class RecorderTests {
         let tls = ["--cacert", files + "/ca.pem", "--cert", files + "/member.pem", "--key", files + "/member-key.pem"]
         func control(_ lines: String...) throws {
             for line in lines {
-                let words = ["--endpoints", member.url, "--user", "root:root"] + tls + line.components(separatedBy: " ")
+                let words =
+                    ["--endpoints", member.url, "--user", "root:root"] + tls + line.components(separatedBy: " ")
                 let run = try Run(Program.client, words, environment: ["ETCDCTL_API": "3"])
                 try #require(run.succeeded, "\(line): \(run.text)")
             }
         }
-        try control("user add root:root", "role add root", "user grant-role root root", "user add reader:secret", "auth enable")
+        try control(
+            "user add root:root", "role add root", "user grant-role root root", "user add reader:secret", "auth enable")
         for (user, error) in [("reader:wrong", "authentication failed"), ("reader:secret", "permission denied")] {
             try record(tls + ["--user", user], endpoints: member.url)
             #expect(recorder?.wait(seconds: 30) == .exit(1) && log.contains(error), "\(log)")

@@ -62,13 +62,15 @@ struct RetentionTests {
         let server = try Server(testDir("data"), flags: ["--history-max-bytes", "400000"])
         let client = server.client()
         for number in 0..<20 { try #require(try client.putWithoutEcho("/\(number)", value).isSuccess) }
-        #expect(try eventually { try client.metric("etclite_history_base_needed_bytes") ?? 0 > 3_000_000 }, "\(server.log)")
+        #expect(
+            try eventually { try client.metric("etclite_history_base_needed_bytes") ?? 0 > 3_000_000 }, "\(server.log)")
         #expect(try status(of: server).contains("no base snapshot fits"))
         try server.stop()
         #expect(server.messages.count { $0.contains("set --history-max-bytes to at least") } == 1, "\(server.log)")
         #expect(try Program.etcliteutl("status", server.directory).text.contains("no base snapshot fits"))
         try server.restart(moreFlags: ["--history-max-bytes", "100000000"])
-        #expect(try eventually { try !Program.etcliteutl("status", server.directory).text.contains("--history-max-bytes") })
+        #expect(
+            try eventually { try !Program.etcliteutl("status", server.directory).text.contains("--history-max-bytes") })
     }
 
     @Test("Turning the history off removes it, and turning it on again makes a base at once")
@@ -78,7 +80,9 @@ struct RetentionTests {
         let history = HistoryFiles(of: server)
         try #require(try server.client().put("/a", "1").isSuccess)
         try server.stop()
-        #expect(history.closed.count == 1 && history.open.isEmpty && history.bases.isEmpty, "a clean shutdown closes the segment")
+        #expect(
+            history.closed.count == 1 && history.open.isEmpty && history.bases.isEmpty,
+            "a clean shutdown closes the segment")
         try server.restart(environment: ["ETCD_HISTORY_RETENTION": "0"])
         try #require(try server.client().put("/a", "2").isSuccess)
         #expect(eventually { !Files.exists(history.path) })
@@ -123,7 +127,8 @@ struct RetentionTests {
             try eventually {
                 try client.put("/key", "recorded").isSuccess && history.contains("recorded") && !history.bases.isEmpty
             })
-        #expect(eventually { server.log.contains("the history has a gap") && server.log.contains("the history continues") })
+        #expect(
+            eventually { server.log.contains("the history has a gap") && server.log.contains("the history continues") })
         #expect(!server.log.contains("writes are rejected"))
     }
 
@@ -134,7 +139,8 @@ struct RetentionTests {
         let server = try Server(disk.path + "/data", flags: ["--v2-max-events", "1", "--history-max-bytes", "5000000"])
         let history = HistoryFiles(of: server)
         for number in 0..<30 {
-            try #require(try server.client().putWithoutEcho("/\(number)", String(repeating: value, count: 10)).isSuccess)
+            try #require(
+                try server.client().putWithoutEcho("/\(number)", String(repeating: value, count: 10)).isSuccess)
             try #require(eventually { history.contains("/\(number)") })
         }
         // A restart leaves no WAL whose truncation could provide the space.
@@ -147,7 +153,8 @@ struct RetentionTests {
         statvfs(disk.path, &status)
         let filler = Int(status.f_bavail * status.f_frsize) - (needed - 1 << 20)
         try Files.write([UInt8](repeating: 1, count: filler), to: disk.path + "/filler")
-        let backup = try Program.etcliteutl("backup", "--endpoints", "http://127.0.0.1:\(server.port)", testDir("backup.db"))
+        let backup = try Program.etcliteutl(
+            "backup", "--endpoints", "http://127.0.0.1:\(server.port)", testDir("backup.db"))
         #expect(backup.succeeded, "\(backup.text)")
     }
 

@@ -21,7 +21,9 @@ struct RevertSafetyTests {
     @Test func interruptedRevertFinishesAfterTheHistoryHasLostTheValues() throws {
         let (store, revert) = try pausedRevert()
         revert.kill()
-        let modes = try store.plans().map { try FileManager.default.attributesOfItem(atPath: $0)[.posixPermissions] as? NSNumber }
+        let modes = try store.plans().map {
+            try FileManager.default.attributesOfItem(atPath: $0)[.posixPermissions] as? NSNumber
+        }
         #expect(modes.map { $0?.intValue } == [0o600])
         try store.server.stop()
         try FileManager.default.removeItem(atPath: store.server.directory + "/member/history")
@@ -29,7 +31,8 @@ struct RevertSafetyTests {
         let run = try store.resume(from: revert.text)
         #expect(run.succeeded, "\(run.text)")
         #expect(
-            try store.ctl("get", "/app/", "--prefix", "--print-value-only") == values.values.sorted().map { $0 + "\n" }.joined())
+            try store.ctl("get", "/app/", "--prefix", "--print-value-only")
+                == values.values.sorted().map { $0 + "\n" }.joined())
         #expect(try store.plans().isEmpty)
     }
 
@@ -38,7 +41,8 @@ struct RevertSafetyTests {
         let to = try store.index()
         try store.put(["/k": "v"])
         let run = try Run(
-            Program.client, ["revert", "/", "--to", to, "--yes", "--endpoints", "http://127.0.0.1:\(store.server.port)"],
+            Program.client,
+            ["revert", "/", "--to", to, "--yes", "--endpoints", "http://127.0.0.1:\(store.server.port)"],
             environment: ["TMPDIR": store.testDir("absent")])
         #expect(!run.succeeded && run.text.contains("set TMPDIR"), "\(run.text)")
         #expect(try store.values() == ["/k": "v"])
@@ -88,7 +92,8 @@ struct RevertSafetyTests {
         try #require(try eventually { try store.nodes().isEmpty })
         for arguments in [["/", "--until", until], ["/session/sub/k"]] {
             #expect(try store.revert(arguments + ["--v2", "--to", to, "--yes"]).succeeded)
-            #expect(try hasExpired ? store.nodes().isEmpty : store.v2.get("/session/sub/k").decodeBody().node?.ttl != nil)
+            #expect(
+                try hasExpired ? store.nodes().isEmpty : store.v2.get("/session/sub/k").decodeBody().node?.ttl != nil)
         }
     }
 }

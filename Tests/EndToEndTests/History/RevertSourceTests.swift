@@ -28,7 +28,9 @@ struct RevertSourceTests {
 
         let arguments = ["/app/", "--source", files("old"), "--to", to]
         let run = try store.revert(arguments + ["--yes"])
-        #expect(run.termination == .exit(1) && run.text.contains("1 restored, 1 changed, 1 removed, 3 conflicts"), "\(run.text)")
+        #expect(
+            run.termination == .exit(1) && run.text.contains("1 restored, 1 changed, 1 removed, 3 conflicts"),
+            "\(run.text)")
         #expect(run.text.contains("Changes that the source lacks are not undone"))
         #expect(try store.values() == newer.merging(["/app/a": "1", "/app/c": "3"]) { $1 })
 
@@ -52,7 +54,8 @@ struct RevertSourceTests {
         try store.put(["/app/b": "again"])
         try store.delete("/app/b")
         try store.ctl("status")
-        let run = try store.revert(["/app/", "--source", store.server.directory, "--to", to, "--until", until], answering: "y")
+        let run = try store.revert(
+            ["/app/", "--source", store.server.directory, "--to", to, "--until", until], answering: "y")
         #expect(run.text.contains("Done: 1 restored, 1 conflict"), "\(run.text)")
         #expect(try store.values() == original.filter { $0.key != "/app/b" })
     }
@@ -70,9 +73,11 @@ struct RevertSourceTests {
 
         let arguments = ["/app/", "--source", store.testDir("backup"), "--yes"]
         #expect(try store.revert(arguments + ["--to", "1h ago"]).text.contains("a backup has only one state"))
-        #expect(try store.revert(arguments + ["--deleted-only", "--dry-run"]).text.contains("Preview: 101 to restore."))
+        #expect(
+            try store.revert(arguments + ["--deleted-only", "--dry-run"]).text.contains("Preview: 101 to restore."))
         let run = try store.revert(arguments)
-        #expect(run.termination == .exit(1) && run.text.contains("101 restored, 2 conflicts"), "\(run.text.suffix(1000))")
+        #expect(
+            run.termination == .exit(1) && run.text.contains("101 restored, 2 conflicts"), "\(run.text.suffix(1000))")
         #expect(try store.resume(from: run.text).text.contains("101 already reverted, 2 conflicts"))
         #expect(try store.values() == values.merging(newer) { $1 })
         #expect(try store.revert(arguments + ["--force"]).succeeded)
@@ -89,22 +94,27 @@ struct RevertSourceTests {
         try store.put(["/app/c": "wrong"])
         try store.server.stop()
 
-        let target = try EncryptedMember("target", in: store.testDir, program: server == "etcd" ? server : Program.server)
+        let target = try EncryptedMember(
+            "target", in: store.testDir, program: server == "etcd" ? server : Program.server)
         let authority = try TestAuthority()
         try target.trust(authority)
         try target.certify(by: authority)
         target.flags = target.tlsFlags(requiresCertificate: false) + target.tlsFlags("peer-") + ["--bcrypt-cost", "4"]
         try target.start()
         func ctl(_ line: String, _ more: String...) throws -> Run {
-            let connection = ["--endpoints", target.url, "--cacert", target.certificates + "/ca.pem", "--command-timeout", "60s"]
+            let connection = [
+                "--endpoints", target.url, "--cacert", target.certificates + "/ca.pem", "--command-timeout", "60s",
+            ]
             return try Run(
                 Program.client, connection + line.components(separatedBy: " ") + more,
                 environment: ["ETCDCTL_API": "3", "TMPDIR": store.testDir(".")])
         }
         // In both clusters, /app/c was last written at revision 4.
         for line in [
-            "put /other x", "put /app/b own", "put /app/c own", "user add root:r", "user grant-role root root", "user add ann:a",
-            "role add app", "role grant-permission app readwrite /app/ --prefix", "user grant-role ann app", "user add bob:b",
+            "put /other x", "put /app/b own", "put /app/c own", "user add root:r", "user grant-role root root",
+            "user add ann:a",
+            "role add app", "role grant-permission app readwrite /app/ --prefix", "user grant-role ann app",
+            "user add bob:b",
             "auth enable",
         ] {
             let run = try ctl(line)

@@ -34,7 +34,8 @@ struct RevertTests {
         let run = try store.revert(["/app/", "--to", to], answering: "y")
         #expect(run.termination == .exit(0), "\(run.text)")
         #expect(
-            run.text.contains("1 to restore, 1 to change, 1 to remove") && run.text.contains("(1 transaction)"), "\(run.text)")
+            run.text.contains("1 to restore, 1 to change, 1 to remove") && run.text.contains("(1 transaction)"),
+            "\(run.text)")
         #expect(try store.values() == original.merging(["/apple": "other"]) { $1 })
         #expect(try store.v3.range("/").revision == revision + 1)
         #expect(eventually { watch.text == "PUT\n/app/a\n1\nPUT\n/app/b\n2\nDELETE\n/app/d\n\n" }, "\(watch.text)")
@@ -258,7 +259,8 @@ struct RevertTests {
                 }
             }
             let flags = (isForced ? ["--force"] : []) + (isDeletedOnly ? ["--deleted-only"] : [])
-            let run = try store.revert(["/", "--to", states[to].index, "--until", states[until].index, "--yes"] + flags)
+            let run = try store.revert(
+                ["/", "--to", states[to].index, "--until", states[until].index, "--yes"] + flags)
             try #require(run.termination == .exit(hasConflict ? 1 : 0), "round \(round) \(flags): \(run.text)")
             try #require(try store.values() == values, "round \(round) \(flags): \(run.text)")
             states.append((try store.index(), values, written))

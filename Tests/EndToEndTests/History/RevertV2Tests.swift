@@ -6,7 +6,9 @@ import Testing
 struct RevertV2Tests {
     @Test func recursiveDeleteIsUndoneWithHiddenEmptyAndBinaryNodes() throws {
         let store = try RevertFixture()
-        for key in ["/app/a", "/app/sub/b", "/app/_hidden", "/app/%FF%20%3F", "/app-2/a"] { try store.v2.put(key, "v+ &") }
+        for key in ["/app/a", "/app/sub/b", "/app/_hidden", "/app/%FF%20%3F", "/app-2/a"] {
+            try store.v2.put(key, "v+ &")
+        }
         try store.v2.put("/app/blank", "")
         try store.v2.put("/app/ttl", "v", ["ttl": "3600"])
         try store.makeDirectory("/app/empty")
@@ -74,7 +76,8 @@ struct RevertV2Tests {
         let later = ["/x": "later", "/y": "later", "/z": "later", "/zz": "later"]
         for (key, value) in later { try store.v2.put(key, value) }
         revert.send(SIGCONT)
-        #expect(revert.wait(seconds: 60) == .exit(1) && revert.text.contains("31 restored, 4 conflicts"), "\(revert.text)")
+        #expect(
+            revert.wait(seconds: 60) == .exit(1) && revert.text.contains("31 restored, 4 conflicts"), "\(revert.text)")
         #expect(try store.nodes() == before.merging(later) { $1 })
     }
 
@@ -98,7 +101,8 @@ struct RevertV2Tests {
         try store.remove("/app")
         func ctl(_ arguments: String...) throws -> Run {
             try Run(
-                Program.client, ["--endpoints", "http://127.0.0.1:\(store.server.port)", "--total-timeout", "60s"] + arguments,
+                Program.client,
+                ["--endpoints", "http://127.0.0.1:\(store.server.port)", "--total-timeout", "60s"] + arguments,
                 environment: arguments.contains("revert") ? [:] : ["ETCDCTL_API": "2"])
         }
         try #require(try ctl("user", "add", "root:pw").succeeded && ctl("auth", "enable").succeeded)

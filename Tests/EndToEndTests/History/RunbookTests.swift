@@ -33,7 +33,8 @@ struct RunbookTests {
     }
 
     private func values(on member: LocalCluster.Member, _ prefix: String = "/app/") throws -> [String: String] {
-        Dictionary(uniqueKeysWithValues: try V3JSONClient(port: member.port).range(prefix).states.map { ($0.key, $0.value) })
+        Dictionary(
+            uniqueKeysWithValues: try V3JSONClient(port: member.port).range(prefix).states.map { ($0.key, $0.value) })
     }
 
     @discardableResult
@@ -52,7 +53,9 @@ struct RunbookTests {
     /// Checks that the members are all the voters, and that each has the values.
     private func expectCluster(of members: [LocalCluster.Member], has expected: [String: String]) throws {
         let list = try ctl(members[0], "member", "list").split(separator: "\n")
-        #expect(list.count == members.count && list.allSatisfy { $0.contains(", started, ") && $0.hasSuffix("false") }, "\(list)")
+        #expect(
+            list.count == members.count && list.allSatisfy { $0.contains(", started, ") && $0.hasSuffix("false") },
+            "\(list)")
         for member in members { #expect(try values(on: member) == expected) }
     }
 
@@ -163,7 +166,9 @@ struct RunbookTests {
 
         let preview = try runbook.run("1.")
         let index = String(try #require(preview.firstMatch(of: /clients will see.*?index (\d+)/), "\(preview)").1)
-        let shared = ["INDEX": index, "TOKEN": "restore-1", "CLUSTER": cluster.members[0].initialCluster.joined(separator: ",")]
+        let shared = [
+            "INDEX": index, "TOKEN": "restore-1", "CLUSTER": cluster.members[0].initialCluster.joined(separator: ","),
+        ]
         for member in cluster.members { try runbook.run("2.", on: member, shared) }
         for member in cluster.members { try runbook.run("3.", on: member) }
         let check = try runbook.run("4.")
@@ -184,7 +189,8 @@ struct RunbookTests {
         // Unflushed writes count by an estimate, so the first alarm may clear itself.
         let isFull = try eventually(within: 60) {
             count += 1
-            return try client.put("/jobs/logs/\(count)", value) == nil && ctl(member, "alarm", "list").contains("NOSPACE")
+            return try client.put("/jobs/logs/\(count)", value) == nil
+                && ctl(member, "alarm", "list").contains("NOSPACE")
         }
         try #require(isFull)
 
@@ -192,7 +198,9 @@ struct RunbookTests {
             String(try #require(output.firstMatch(of: /PREFIX\n.* (\S+)\n/), "\(output)").1)
         }
         var prefix = try largestPrefix(in: runbook.run("1."))
-        for _ in 0..<2 where prefix != "/jobs/logs/" { prefix = try largestPrefix(in: runbook.run("2.", ["PREFIX": prefix])) }
+        for _ in 0..<2 where prefix != "/jobs/logs/" {
+            prefix = try largestPrefix(in: runbook.run("2.", ["PREFIX": prefix]))
+        }
         try #require(prefix == "/jobs/logs/")
         let clients = try runbook.run("3.")
         #expect(clients.contains(/127.0.0.1:\d+  put  \/jobs\/logs\//), "\(clients)")

@@ -24,7 +24,8 @@ struct SegmentShellTests {
             section.components(separatedBy: "```sh\n").dropFirst().first?.components(separatedBy: "```").first)
         let run = try Run("sh", ["-ec", script.replacingOccurrences(of: "/var/lib/etclite", with: server.directory)])
         #expect(
-            run.succeeded && run.text.contains("one") && run.text.contains("two") && run.text.contains("127.0.0.1"), "\(run.text)"
+            run.succeeded && run.text.contains("one") && run.text.contains("two") && run.text.contains("127.0.0.1"),
+            "\(run.text)"
         )
     }
 
@@ -34,7 +35,8 @@ struct SegmentShellTests {
         let server = try Server(testDir("data"), flags: ["--archive-dir", testDir("archive")])
         let client = server.client()
         let history = HistoryFiles(of: server)
-        try #require(try client.put("/a", "before the lock").isSuccess && eventually { history.contains("before the lock") })
+        try #require(
+            try client.put("/a", "before the lock").isSuccess && eventually { history.contains("before the lock") })
         let segment = history.path + "/" + (try #require(history.open.first))
         let shell = try Child(
             "sqlite3",
@@ -63,7 +65,8 @@ struct SegmentShellTests {
         try server.restart(environment: ["ETCLITE_FAILPOINT": "history.before-commit:4"])
         // Such a flush exceeds the page cache, so the file is changed before the commit.
         var count = 0
-        while (try? server.client().putWithoutEcho("/\(count)", "\(count)|" + String(repeating: "v", count: 3 << 20)))?.isSuccess
+        while (try? server.client().putWithoutEcho("/\(count)", "\(count)|" + String(repeating: "v", count: 3 << 20)))?
+            .isSuccess
             == true
         {
             count += 1

@@ -21,7 +21,9 @@ struct SegmentValueTests {
         let v3 = V3JSONClient(port: server.port)
         let base64 = { (text: String) in V3JSONClient.base64(text) }
         for _ in 0..<2 { _ = try #require(try v3.call("kv/put", ["key": base64("/k/a"), "ignore_value": true])) }
-        let puts = zip(["/k/a", "/k/b"], "BC").map { ["request_put": ["key": base64($0), "value": base64(Self.value($1))]] }
+        let puts = zip(["/k/a", "/k/b"], "BC").map {
+            ["request_put": ["key": base64($0), "value": base64(Self.value($1))]]
+        }
         _ = try #require(try v3.call("kv/txn", ["success": puts]))
         try #require(eventually { HistoryFiles(of: server).contains(Self.value("C")) })
         try #require(try v3.put("/k/b", Self.value("D")) != nil)

@@ -47,7 +47,9 @@ struct WrongClockTests {
         try clock.set(seconds: 0)
         #expect(try eventually { try hasRightTTL(store.v2.put("/probe", "v", ["ttl": "1000"]).text) })
         runs.append(try store.revert("/", "--to", moment, "--yes"))
-        let undelete = ["--endpoints", "127.0.0.1:\(store.server.port)", "--command-timeout", "60s", "kube", "undelete", "--yes"]
+        let undelete = [
+            "--endpoints", "127.0.0.1:\(store.server.port)", "--command-timeout", "60s", "kube", "undelete", "--yes",
+        ]
         runs.append(try Run(Program.client, undelete + ["--since", moment]))
         runs.append(try Run(Program.client, undelete + ["--since", "@1", "--until", moment]))
         #expect(try store.values() == ["/k": "bad"])
@@ -55,7 +57,8 @@ struct WrongClockTests {
         runs += [
             try Program.etcliteutl("get", store.server.directory, "/k", "--v3", "--at", moment),
             try Program.etcliteutl("replay", store.server.directory, "--to", moment, "--into", files("replayed")),
-            try Program.etcliteutl("restore", "--archive", files("archive"), "--to", moment, "--data-dir", files("restored")),
+            try Program.etcliteutl(
+                "restore", "--archive", files("archive"), "--to", moment, "--data-dir", files("restored")),
         ]
         for run in runs { #expect(!run.succeeded && run.text.contains(/ambiguous.*may mean index \d+/), "\(run.text)") }
     }
@@ -75,19 +78,24 @@ struct WrongClockTests {
             try Program.etcliteutl("log", directory, "--since", moment).text,
             try Program.etcliteutl("log", directory, "--to", moment).text,
         ]
-        for text in texts { #expect(text.contains("note: that time is ambiguous") && text.contains(/\blate\b/), "\(text)") }
+        for text in texts {
+            #expect(text.contains("note: that time is ambiguous") && text.contains(/\blate\b/), "\(text)")
+        }
     }
 
     @Test func recorderRecordsStepsOfItsClock() throws {
         let clock = try WrongClock()
         let files = try TestDirectory()
         let store = try RevertFixture()
-        let words = ["record", "--endpoints", "http://127.0.0.1:\(store.server.port)", "--data-dir", files("recording")]
+        let words = [
+            "record", "--endpoints", "http://127.0.0.1:\(store.server.port)", "--data-dir", files("recording"),
+        ]
         let recorder = try Child(Program.offlineTool, words, environment: clock.environment, output: files("log"))
         try #require(eventually(within: 60) { recorder.text.contains(" after revision ") }, "\(recorder.text)")
         func record(_ value: String) throws {
             try store.put(["/k": value])
-            try #require(try eventually { try Program.etcliteutl("get", files("recording"), "/k").text == value + "\n" })
+            try #require(
+                try eventually { try Program.etcliteutl("get", files("recording"), "/k").text == value + "\n" })
         }
         try clock.set(seconds: 7200)
         try record("ahead")
@@ -116,12 +124,14 @@ struct WrongClockTests {
         let store = try RevertFixture(flags: ["--archive-dir", files("archive")])
         try store.put(["/k": "v"])
         #expect(try store.revert("/", "--to", "1h ago", "--yes").text.contains("before the first recorded entry"))
-        #expect(try store.revert("/", "--to", "@1", "--until", time(in: 3600), "--yes").text.contains("is in the future"))
+        #expect(
+            try store.revert("/", "--to", "@1", "--until", time(in: 3600), "--yes").text.contains("is in the future"))
         #expect(try store.values() == ["/k": "v"])
         try store.server.stop()
         for run in [
             try Program.etcliteutl("get", files("archive"), "/k", "--v3", "--at", time(in: 3600)),
-            try Program.etcliteutl("restore", "--archive", files("archive"), "--to", time(in: 3600), "--data-dir", files("new")),
+            try Program.etcliteutl(
+                "restore", "--archive", files("archive"), "--to", time(in: 3600), "--data-dir", files("new")),
         ] { #expect(!run.succeeded && run.text.contains("long after the last entry"), "\(run.text)") }
     }
 
@@ -150,8 +160,10 @@ struct WrongClockTests {
         for member in cluster.members {
             func offsetMinutes() throws -> [Double] {
                 let values = try MetricsPage(port: member.port).values
-                return values.filter { $0.key.hasPrefix("etclite_clock_offset_seconds") }.map { ($0.value / 60).rounded() }
-                    .sorted()
+                return values.filter { $0.key.hasPrefix("etclite_clock_offset_seconds") }.map {
+                    ($0.value / 60).rounded()
+                }
+                .sorted()
             }
             try #require(try eventually { try offsetMinutes() == [0, 0, 60] })
             #expect(try hasRightTTL(member.client().put("/k", "v", ["ttl": "1000"]).text))

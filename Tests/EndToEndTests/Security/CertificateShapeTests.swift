@@ -14,11 +14,16 @@ struct CertificateShapeTests {
         let script = Repository.endToEndTests + "/Clients/certificates"
         let run = try Run(
             Program.python.path,
-            [script + ".py", testDir.path, Program.server, Program.client, "\(try Ports.free())", "\(try Ports.free())"],
+            [
+                script + ".py", testDir.path, Program.server, Program.client, "\(try Ports.free())",
+                "\(try Ports.free())",
+            ],
             seconds: 600)
         let expected = String(decoding: try Files.read(script + ".txt"), as: UTF8.self).split(separator: "\n")
         let actual = run.text.split(separator: "\n")
-        for (one, other) in zip(actual, expected) where one != other { Issue.record("actual   \(one)\nexpected \(other)") }
+        for (one, other) in zip(actual, expected) where one != other {
+            Issue.record("actual   \(one)\nexpected \(other)")
+        }
         #expect(run.succeeded && actual.count == expected.count, "\(run.text.suffix(2000))")
     }
 

@@ -23,7 +23,8 @@ struct CertificateTrustTests {
         if isIntermediateTrusted {
             try member.trust(root, intermediate)
         } else {
-            try Files.write(Array((leaf.certificate + intermediate.certificate).utf8), to: member.certificates + "/mallory.pem")
+            try Files.write(
+                Array((leaf.certificate + intermediate.certificate).utf8), to: member.certificates + "/mallory.pem")
         }
         let list = member.certificates + "/crl.pem"
         try root.revocations([]).write(toFile: list, atomically: true, encoding: .utf8)
@@ -62,8 +63,10 @@ struct CertificateTrustTests {
         let proxy = try Child(
             "env",
             [
-                "-C", member.certificates, Program.server, "--proxy", "on", "--data-dir", testDir("proxy"), "--initial-cluster",
-                member.initialCluster, "--listen-client-urls", "http://127.0.0.1:\(port),unix://socket:0", "--peer-cert-file",
+                "-C", member.certificates, Program.server, "--proxy", "on", "--data-dir", testDir("proxy"),
+                "--initial-cluster",
+                member.initialCluster, "--listen-client-urls", "http://127.0.0.1:\(port),unix://socket:0",
+                "--peer-cert-file",
                 "root.pem",
                 "--peer-key-file", "root-key.pem", "--peer-trusted-ca-file", "ca.pem",
             ], output: testDir("proxy.log"))
@@ -74,7 +77,8 @@ struct CertificateTrustTests {
             let status = ["-o", "/dev/null", "-w", "%{http_code}"] + arguments
             #expect(try member.curl(path, status, as: "root").text == "200", "\(path)")
             for route in [[], ["--unix-socket", member.certificates + "/socket:0"]] {
-                let code = try Run("curl", ["-sS", "-m", "20"] + route + status + ["http://127.0.0.1:\(port)" + path]).text
+                let code = try Run("curl", ["-sS", "-m", "20"] + route + status + ["http://127.0.0.1:\(port)" + path])
+                    .text
                 #expect(code.hasPrefix("4"), "\(path) \(route): \(code)")
             }
         }

@@ -23,10 +23,13 @@ struct ClusterEncryptionTests {
             let member = try EncryptedMember(name, in: testDir)
             try member.trust(authority)
             try member.certify(by: authority)
-            member.flags = isAutomatic ? ["--auto-tls", "--peer-auto-tls"] : member.tlsFlags() + member.tlsFlags("peer-") + flags
+            member.flags =
+                isAutomatic ? ["--auto-tls", "--peer-auto-tls"] : member.tlsFlags() + member.tlsFlags("peer-") + flags
             return member
         }
-        for member in members { member.initialCluster = members.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",") }
+        for member in members {
+            member.initialCluster = members.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
+        }
         return members
     }
 
@@ -40,17 +43,21 @@ struct ClusterEncryptionTests {
         let members = try cluster(isAutomatic: true)
         try start(members)
         #expect(
-            try Run("curl", ["-sSk", "-m", "20", "-XPUT", "-d", "value=1", members[0].url + "/v2/keys/k"]).text.contains(
-                "\"set\""))
+            try Run("curl", ["-sSk", "-m", "20", "-XPUT", "-d", "value=1", members[0].url + "/v2/keys/k"]).text
+                .contains(
+                    "\"set\""))
         #expect(
-            try Run("curl", ["-sSk", "-m", "20", members[2].url + "/v2/keys/k?quorum=true"]).text.contains("\"value\":\"1\""))
+            try Run("curl", ["-sSk", "-m", "20", members[2].url + "/v2/keys/k?quorum=true"]).text.contains(
+                "\"value\":\"1\""))
         for member in members { try member.stop() }
     }
 
     @Test("A peer whose certificate has the wrong common name, address or CA is rejected")
     func peerWithWrongNameAddressOrCAIsRejected() throws {
         let members = try cluster(["--peer-cert-allowed-cn", "a"])
-        for member in members { try authority.issue("a", hosts: ["127.0.0.1"]).write(to: member.certificates, as: "member") }
+        for member in members {
+            try authority.issue("a", hosts: ["127.0.0.1"]).write(to: member.certificates, as: "member")
+        }
         try authority.issue("c", hosts: ["127.0.0.1"]).write(to: members[2].certificates, as: "member")
         for member in members { try member.spawn() }
         try members[0].awaitReady()
@@ -80,19 +87,21 @@ struct ClusterEncryptionTests {
         let child = try Child(
             Program.server,
             [
-                "--name", "c", "--data-dir", testDir("clear"), "--listen-client-urls", "http://127.0.0.1:\(members[2].port)",
+                "--name", "c", "--data-dir", testDir("clear"), "--listen-client-urls",
+                "http://127.0.0.1:\(members[2].port)",
                 "--advertise-client-urls", "http://127.0.0.1:\(members[2].port)", "--listen-peer-urls", plain,
                 "--initial-advertise-peer-urls",
                 plain, "--initial-cluster", all.joined(separator: ","), "--initial-cluster-state", "existing",
             ], output: testDir("clear.log"))
         #expect(child.wait(seconds: 60) == .exit(1))
         #expect(
-            child.text.contains("could not get cluster response from http://127.0.0.1:\(members[0].peerPort)"), "\(child.text)")
+            child.text.contains("could not get cluster response from http://127.0.0.1:\(members[0].peerPort)"),
+            "\(child.text)")
         for member in members.dropLast() { try member.stop() }
     }
 
-    /// Replaces the CA of all three members in three steps: trust both CAs, issue new certificates, then stop trusting the old
-    /// CA. Meanwhile clients open a new connection for every request.
+    /// Replaces the CA of all three members in three steps: trust both CAs, issue new certificates, then stop trusting
+    /// the old CA. Meanwhile clients open a new connection for every request.
     @Test("No request fails while the CA is rotated under load")
     func caRotationUnderLoadFailsNoRequest() throws {
         let members = try cluster()
@@ -116,7 +125,9 @@ struct ClusterEncryptionTests {
                 }
                 try change(member)
                 let isReloaded = eventually(within: 20) {
-                    member.log.split(separator: "\n").count { $0.contains("peer certificates are used for new connections") }
+                    member.log.split(separator: "\n").count {
+                        $0.contains("peer certificates are used for new connections")
+                    }
                         > reloadsBefore
                 }
                 #expect(isReloaded, "\(step) of \(member.name): \(member.log)")
@@ -124,7 +135,8 @@ struct ClusterEncryptionTests {
             }
         }
         try applyToEachMember("both authorities") { try $0.trust(authority, next) }
-        try (authority.certificate + next.certificate).write(toFile: client + "/ca.pem", atomically: true, encoding: .utf8)
+        try (authority.certificate + next.certificate).write(
+            toFile: client + "/ca.pem", atomically: true, encoding: .utf8)
         try load.reloadCertificates()
         try applyToEachMember("a new certificate") { try $0.certify(by: next) }
         try next.issue("client").write(to: client, as: "client")
@@ -210,7 +222,9 @@ private final class TLSLoad: Sendable {
 
     /// Reloads the client's certificate files.
     func reloadCertificates() throws {
-        guard policy.reload().failure == nil else { throw Failure("the client's certificate files could not be reloaded") }
+        guard policy.reload().failure == nil else {
+            throw Failure("the client's certificate files could not be reloaded")
+        }
     }
 
     func stop() -> (Int, [String]) {

@@ -7,7 +7,8 @@ struct CrossAPITests {
         let words = ["--endpoints", "http://127.0.0.1:\(port)"] + line.split(separator: " ").map { String($0) } + more
         // The default timeouts of 2 s and 5 s can expire on a busy host.
         let timeouts =
-            api == 2 ? ["--timeout", "20s", "--total-timeout", "20s"] : ["--dial-timeout=20s", "--command-timeout=20s"]
+            api == 2
+            ? ["--timeout", "20s", "--total-timeout", "20s"] : ["--dial-timeout=20s", "--command-timeout=20s"]
         return try Run(Program.client, timeouts + words, environment: ["ETCDCTL_API": "\(api)"])
     }
 
@@ -29,7 +30,8 @@ struct CrossAPITests {
         let backup = ["backup", "--endpoints", "http://127.0.0.1:\(server.port)", "--user"]
         #expect(try !Run(Program.offlineTool, backup + ["root:early", testDir("no.db")]).succeeded)
         #expect(try Run(Program.offlineTool, backup + ["root:three", testDir("yes.db")]).succeeded)
-        try requireSuccess(server.port, api: 3, "--user root:three member list", "--user root:three endpoint status --cluster")
+        try requireSuccess(
+            server.port, api: 3, "--user root:three member list", "--user root:three endpoint status --cluster")
 
         try server.stop()
         try server.restart(moreFlags: ["--open-v2-keys"])

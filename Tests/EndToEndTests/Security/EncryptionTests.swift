@@ -13,7 +13,9 @@ struct EncryptionTests {
         authority = try TestAuthority()
     }
 
-    private func member(_ name: String = "a", requiresCertificate: Bool = true, flags: [String] = []) throws -> EncryptedMember {
+    private func member(_ name: String = "a", requiresCertificate: Bool = true, flags: [String] = []) throws
+        -> EncryptedMember
+    {
         let member = try EncryptedMember(name, in: testDir)
         try member.trust(authority)
         try member.certify(by: authority)
@@ -32,8 +34,12 @@ struct EncryptionTests {
         #expect(put.contains("\"action\":\"set\"") && put.hasSuffix(" version 2"), "\(put)")
         #expect(try member.curl("/v2/keys/k?wait=true&waitIndex=1", ["--http2"]).text.contains("\"action\":\"set\""))
         #expect(try member.curl("/health", ["--http1.1"] + version).text.hasSuffix(" version 1.1"))
-        let identity = ["--cert", member.certificates + "/member.pem", "--key", member.certificates + "/member-key.pem"]
-        let peer = try Run("curl", ["-sSk", "-m", "20", "--http2"] + identity + version + [member.peerURL + "/version"]).text
+        let identity = [
+            "--cert", member.certificates + "/member.pem", "--key", member.certificates + "/member-key.pem",
+        ]
+        let peer = try Run(
+            "curl", ["-sSk", "-m", "20", "--http2"] + identity + version + [member.peerURL + "/version"]
+        ).text
         #expect(peer.hasSuffix(" version 1.1"), "\(peer)")
 
         let server = try Server(testDir("plaintext"))
@@ -72,26 +78,33 @@ struct EncryptionTests {
             let environment = ["ETCDCTL_API": "2"]
             // The default timeouts of 2 s and 5 s can expire on a busy host.
             let endpoints = ["--endpoints", member.url, "--timeout", "20s", "--total-timeout", "20s"]
-            #expect(try Run(client, flags + endpoints + ["set", "/c", client], environment: environment).text == client + "\n")
             #expect(
-                try Run(client, endpoints + ["get", "/c"], environment: environment.merging(variables) { $1 }).text == client
+                try Run(client, flags + endpoints + ["set", "/c", client], environment: environment).text == client
+                    + "\n")
+            #expect(
+                try Run(client, endpoints + ["get", "/c"], environment: environment.merging(variables) { $1 }).text
+                    == client
                     + "\n")
             let health = try Run(client, flags + endpoints + ["cluster-health"], environment: environment)
             #expect(health.text.contains("cluster is healthy"), "\(client): \(health.text)")
             let untrusting = try Run(client, endpoints + ["get", "/c"], environment: environment)
             #expect(
-                untrusting.termination == .exit(4) && untrusting.text.contains("x509: certificate signed by unknown authority"),
+                untrusting.termination == .exit(4)
+                    && untrusting.text.contains("x509: certificate signed by unknown authority"),
                 "\(client): \(untrusting.text)")
             let bare = try Run(
-                client, ["--ca-file", "\(member.certificates)/ca.pem"] + endpoints + ["get", "/c"], environment: environment)
+                client, ["--ca-file", "\(member.certificates)/ca.pem"] + endpoints + ["get", "/c"],
+                environment: environment)
             #expect(!bare.succeeded && bare.text.contains("remote error: tls: "), "\(client): \(bare.text)")
             if client == Program.client {
                 let directory = try Run(client, flags + endpoints + ["backup", "--backup-dir", testDir("backup.etcd")])
                 #expect(directory.succeeded, "\(directory.text)")
             }
-            let missing = try Run(client, ["--ca-file", "/nonexist.pem"] + endpoints + ["ls"], environment: environment)
+            let missing = try Run(
+                client, ["--ca-file", "/nonexist.pem"] + endpoints + ["ls"], environment: environment)
             #expect(
-                missing.termination == .exit(1) && missing.text.contains("open /nonexist.pem: no such file or directory"),
+                missing.termination == .exit(1)
+                    && missing.text.contains("open /nonexist.pem: no such file or directory"),
                 "\(client): \(missing.text)")
         }
 
@@ -104,9 +117,12 @@ struct EncryptionTests {
         let metrics = try member.curl("/metrics").text
         func days(_ port: String, _ kind: String) -> Double? {
             let name = "etclite_tls_days_until_expiry{port=\"\(port)\",kind=\"\(kind)\"} "
-            return metrics.split(separator: "\n").first { $0.hasPrefix(name) }.flatMap { Double($0.dropFirst(name.count)) }
+            return metrics.split(separator: "\n").first { $0.hasPrefix(name) }.flatMap {
+                Double($0.dropFirst(name.count))
+            }
         }
-        // Expiry has a resolution of one second, so a certificate issued in the current second still has its full lifetime.
+        // Expiry has a resolution of one second, so a certificate issued in the current second still has its full
+        // lifetime.
         #expect(try (9.9...10).contains(#require(days("client", "certificate"))), "\(metrics)")
         #expect(try (29.9...30).contains(#require(days("peer", "authority"))), "\(metrics)")
         try member.stop()
@@ -126,7 +142,9 @@ struct EncryptionTests {
             try startupError { Files.remove($0.certificates + "/member.pem") }.contains(
                 "/member.pem: no such file or directory. ")
         )
-        #expect(try startupError { Files.remove($0.certificates + "/ca.pem") }.contains("/ca.pem: no such file or directory. "))
+        #expect(
+            try startupError { Files.remove($0.certificates + "/ca.pem") }.contains(
+                "/ca.pem: no such file or directory. "))
         let mismatch = try startupError { member in
             try authority.issue("other").key.write(
                 toFile: member.certificates + "/member-key.pem", atomically: true, encoding: .utf8)
@@ -192,13 +210,16 @@ struct EncryptionTests {
         try member.start()
         func put(_ path: String, _ json: String, as name: String = "root", _ more: [String] = []) throws -> String {
             try member.curl(
-                path, ["-XPUT", "-H", "Content-Type: application/json", "-d", json, "-w", " %{http_code}"] + more, as: name
+                path, ["-XPUT", "-H", "Content-Type: application/json", "-d", json, "-w", " %{http_code}"] + more,
+                as: name
             ).text
         }
         #expect(try put("/v2/auth/users/root", #"{"user":"root","password":"r"}"#).hasSuffix(" 201"))
         #expect(
-            try put("/v2/auth/roles/app", #"{"role":"app","permissions":{"kv":{"read":["/app/*"],"write":["/app/*"]}}}"#)
-                .hasSuffix(" 201"))
+            try put(
+                "/v2/auth/roles/app", #"{"role":"app","permissions":{"kv":{"read":["/app/*"],"write":["/app/*"]}}}"#
+            )
+            .hasSuffix(" 201"))
         #expect(try put("/v2/auth/users/alice", #"{"user":"alice","password":"a","roles":["app"]}"#).contains(" 20"))
         #expect(try put("/v2/auth/roles/guest", #"{"role":"guest"}"#).hasSuffix(" 201"))
         #expect(try put("/v2/auth/enable", "").hasSuffix(" 200"))
@@ -241,7 +262,8 @@ struct EncryptionTests {
         #expect(try member.curl("/v3/kv/range", requestFlags, as: "root").text.contains(#""count":"1""#))
         for field in ["Content-Type: text/plain", "Origin: https://other.example", "X-Forwarded-For: 192.0.2.1"] {
             let text = try member.curl(
-                "/v3/kv/range", ["-H", field] + (field.hasPrefix("Content") ? Array(requestFlags.dropFirst(2)) : requestFlags),
+                "/v3/kv/range",
+                ["-H", field] + (field.hasPrefix("Content") ? Array(requestFlags.dropFirst(2)) : requestFlags),
                 as: "root"
             ).text
             #expect(text.contains("etcdserver: user name is empty"), "\(field): \(text)")
@@ -266,7 +288,8 @@ struct EncryptionTests {
         }
         for line in [
             "user add root:r", "user grant-role root root", "user add alice --no-password", "role add app",
-            "role grant-permission app readwrite /app/ --prefix", "user grant-role alice app", "auth enable", "put /other 1",
+            "role grant-permission app readwrite /app/ --prefix", "user grant-role alice app", "auth enable",
+            "put /other 1",
         ] {
             let run = try etcdctl(as: "root", line)
             try #require(run.succeeded, "\(line): \(run.text)")
@@ -278,7 +301,8 @@ struct EncryptionTests {
         }
         for (name, line) in [("alice", "put /other 3"), ("alice", "user list"), ("nobody", "get /app/a")] {
             let run = try etcdctl(as: name, line)
-            #expect(!run.succeeded && run.text.contains("etcdserver: permission denied"), "\(name), \(line): \(run.text)")
+            #expect(
+                !run.succeeded && run.text.contains("etcdserver: permission denied"), "\(name), \(line): \(run.text)")
         }
         try member.stop()
     }
@@ -291,7 +315,8 @@ struct EncryptionTests {
         try member.start()
         #expect(try !member.curl("/version", as: nil).succeeded)
         #expect(
-            try member.curl("/v2/auth/users/root", ["-XPUT", "-d", #"{"user":"root","password":"r"}"#], as: "root").succeeded)
+            try member.curl("/v2/auth/users/root", ["-XPUT", "-d", #"{"user":"root","password":"r"}"#], as: "root")
+                .succeeded)
         #expect(try member.curl("/v2/auth/enable", ["-XPUT"], as: "root", in: nil).succeeded)
         #expect(try member.curl("/v2/auth/users", ["-o", "/dev/null", "-w", "%{http_code}"], as: "root").text == "401")
         try member.stop()
@@ -311,7 +336,8 @@ struct EncryptionTests {
         try member.start()
         #expect(try Files.read(member.directory + "/fixtures/client/cert.pem") == generated)
         let trusting = try Run(
-            "curl", ["-sS", "-m", "20", "--cacert", member.directory + "/fixtures/client/cert.pem", member.url + "/version"])
+            "curl",
+            ["-sS", "-m", "20", "--cacert", member.directory + "/fixtures/client/cert.pem", member.url + "/version"])
         #expect(trusting.text.contains("etcdserver"), "\(trusting.text)")
         try member.stop()
     }
@@ -322,12 +348,15 @@ struct EncryptionTests {
         let plainSocket = testDir("clear.sock")
         let tlsSocket = testDir("sealed.sock")
         member.flags += [
-            "--listen-client-urls", "\(member.url),http://127.0.0.1:\(member.port),unix://\(plainSocket),unixs://\(tlsSocket)",
+            "--listen-client-urls",
+            "\(member.url),http://127.0.0.1:\(member.port),unix://\(plainSocket),unixs://\(tlsSocket)",
         ]
         try member.start()
         #expect(try member.curl("/version", as: nil).text.contains("etcdserver"))
         #expect(try Run("curl", ["-sS", "http://127.0.0.1:\(member.port)/version"]).text.contains("etcdserver"))
-        #expect(try Run("curl", ["-sS", "--unix-socket", plainSocket, "http://localhost/version"]).text.contains("etcdserver"))
+        #expect(
+            try Run("curl", ["-sS", "--unix-socket", plainSocket, "http://localhost/version"]).text.contains(
+                "etcdserver"))
         let files = ["--cacert", member.certificates + "/ca.pem"]
         #expect(
             try Run("curl", ["-sS", "--unix-socket", tlsSocket] + files + ["https://localhost/version"]).text.contains(

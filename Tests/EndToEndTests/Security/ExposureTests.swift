@@ -33,7 +33,10 @@ struct ExposureTests {
         try #require(try server.client().request("GET", "/etclite/backup").isSuccess)
         try #require(try server.client().request("POST", "/v3/maintenance/snapshot", json: "{}").isSuccess)
         for route in ["/etclite/backup", "Maintenance.Snapshot"] {
-            #expect(eventually(within: 10) { server.messages.contains { $0.contains("to \"127.0.0.1:") && $0.contains(route) } })
+            #expect(
+                eventually(within: 10) {
+                    server.messages.contains { $0.contains("to \"127.0.0.1:") && $0.contains(route) }
+                })
         }
     }
 

@@ -11,7 +11,8 @@ struct FuzzTests {
     private func mutate(_ bytes: [UInt8], _ generator: inout SeededGenerator) -> [UInt8] {
         var bytes = bytes
         let fragments = [
-            "18446744073709551616", "-1", "9223372036854775807", "%00", "%", "%zz", "\r\n", "\r\n\r\n", "\0", "\u{ff}", "//",
+            "18446744073709551616", "-1", "9223372036854775807", "%00", "%", "%zz", "\r\n", "\r\n\r\n", "\0", "\u{ff}",
+            "//",
             "/../",
             "?wait=true", "&ttl=", ":", "Content-Length: 99999999999999999999\r\n", "Transfer-Encoding: chunked\r\n",
             "ffffffffffffffff\r\n",
@@ -41,7 +42,8 @@ struct FuzzTests {
         "POST /v2/members HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 36\r\n\r\n{\"peerURLs\":[\"http://10.0.0.1:2380\"]}",
         "GET /v2/stats/self HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
         "OPTIONS /v2/keys/%E2%82%AC/%2f HTTP/1.1\r\nHost: x\r\n\r\n",
-        "GET /metrics HTTP/1.1\r\nHost: x\r\nAccept-Encoding: gzip\r\n\r\n", "HEAD /version HTTP/1.1\r\nHost: x\r\n\r\n",
+        "GET /metrics HTTP/1.1\r\nHost: x\r\nAccept-Encoding: gzip\r\n\r\n",
+        "HEAD /version HTTP/1.1\r\nHost: x\r\n\r\n",
     ]
 
     @Test("The server survives thousands of mutated requests on both ports and keeps serving valid ones")
@@ -100,7 +102,8 @@ struct FuzzTests {
             """
         var generator = SeededGenerator(seed: Self.seed)
         let fragments = [
-            "&a ", "*a", "{", "[", "!!binary ", "? ", "|\n", "\t", "---\n", "- ", "'", "\"", "99999999999999999999", "<<: *a\n",
+            "&a ", "*a", "{", "[", "!!binary ", "? ", "|\n", "\t", "---\n", "- ", "'", "\"", "99999999999999999999",
+            "<<: *a\n",
             "\u{feff}",
         ]
         try FileManager.default.createDirectory(atPath: testDir("cwd"), withIntermediateDirectories: true)
@@ -113,11 +116,13 @@ struct FuzzTests {
             try Files.write(text, to: testDir("config.yml"))
             // Use a scratch working directory, because a mutated file may create its data directory there.
             let child = try Child(
-                "env", ["-C", testDir("cwd"), Program.server, "--config-file", testDir("config.yml")], output: testDir("output"))
+                "env", ["-C", testDir("cwd"), Program.server, "--config-file", testDir("config.yml")],
+                output: testDir("output"))
             let termination = child.wait(seconds: 1)
             #expect(
                 [nil, .exit(0), .exit(1), .exit(2)].contains(termination),
-                "\(String(describing: termination)): \(child.text.suffix(400))\nfor\n\(String(decoding: text, as: UTF8.self))")
+                "\(String(describing: termination)): \(child.text.suffix(400))\nfor\n\(String(decoding: text, as: UTF8.self))"
+            )
             if termination == .exit(1) { #expect(!child.text.isEmpty) }
             child.kill()
         }
@@ -129,7 +134,8 @@ struct FuzzTests {
         let (directory, _) = try Sample.short().copy(to: testDir("data"))
         #expect(try Program.etcliteutl("backup", directory, testDir("good")).succeeded)
         let good = try Files.read(testDir("good"))
-        let hash = try hash(Program.etcliteutl("restore", testDir("good"), "--data-dir", testDir("sound"), "--json").text)
+        let hash = try hash(
+            Program.etcliteutl("restore", testDir("good"), "--data-dir", testDir("sound"), "--json").text)
         try #require(hash?.count == 32)
         var generator = SeededGenerator(seed: Self.seed)
         for number in 0..<Soak.count(20, soak: 80) {

@@ -26,7 +26,8 @@ struct PasswordSettingsTests {
     @Test("--bcrypt-cost sets the cost of new hashes")
     func costFlagIsUsed() throws {
         let testDir = try TestDirectory()
-        let server = try Server(testDir("data"), flags: ["--bcrypt-cost", "5"], environment: ["ETCLITE_BCRYPT_COST": ""])
+        let server = try Server(
+            testDir("data"), flags: ["--bcrypt-cost", "5"], environment: ["ETCLITE_BCRYPT_COST": ""])
         #expect(try V3JSONClient(port: server.port).call("auth/user/add", ["name": "a", "password": "p"]) != nil)
         #expect(try Program.etcliteutl("export", testDir("data"), testDir("out.db")).succeeded)
         #expect(try Files.read(testDir("out.db")).contains(Array("$2a$05$".utf8)))

@@ -14,7 +14,9 @@ struct RouteFloodTests {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let services = V3Services(
             ServiceContext(FakeReplica(), settings: V3Settings(), hasher: PasswordHasher(loop: loop), loop: loop))
-        var routes = RouteTable.rows.flatMap { row in row.methods.map { "\($0) \(String(decoding: row.path, as: UTF8.self))" } }
+        var routes = RouteTable.rows.flatMap { row in
+            row.methods.map { "\($0) \(String(decoding: row.path, as: UTF8.self))" }
+        }
         for method in services.methods.values {
             let name = method.name.split(separator: "/").last ?? ""
             routes.append("GRPC \(method.name) \(name)")

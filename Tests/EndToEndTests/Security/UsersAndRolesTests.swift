@@ -6,7 +6,8 @@ import Testing
 struct UsersAndRolesTests {
     private static let secret = "a-password-that-nobody-should-find"
 
-    /// Creates root, a role for `/app/*`, the user alice with that role, and a guest role without permissions, then enables auth.
+    /// Creates root, a role for `/app/*`, the user alice with that role, and a guest role without permissions, then
+    /// enables auth.
     private func enableAuth(_ client: HTTPClient) throws {
         func send(_ path: String, _ json: String) throws {
             let response = try client.request("PUT", "/v2/auth/" + path, json: json)
@@ -29,11 +30,14 @@ struct UsersAndRolesTests {
         return client
     }
 
-    @Test("Users and roles survive kill -9, backup, restore and replay, and no password is stored or logged in plain text")
+    @Test(
+        "Users and roles survive kill -9, backup, restore and replay, and no password is stored or logged in plain text"
+    )
     func authSurvivesCrashBackupAndReplayWithoutLeakingPasswords() throws {
         let testDir = try TestDirectory()
         let server = try Server(
-            testDir("data"), flags: ["--log-level", "debug", "--log-format=text", "--warning-unary-request-duration=1ns"])
+            testDir("data"),
+            flags: ["--log-level", "debug", "--log-format=text", "--warning-unary-request-duration=1ns"])
         try enableAuth(server.client())
         #expect(try alice(server.client()).put("/app/a", "1").status == 201)
         #expect(try alice(server.client()).put("/other", "1").status == 401)
@@ -47,10 +51,13 @@ struct UsersAndRolesTests {
         #expect(backup.status == 200)
         try Files.write(backup.body, to: testDir("backup.db"))
         let hot = ["backup", "--endpoints", "http://127.0.0.1:\(server.port)"]
-        #expect(try Run(Program.offlineTool, hot + [testDir("none.db")]).text.contains("the server returned 401 Unauthorized"))
+        #expect(
+            try Run(Program.offlineTool, hot + [testDir("none.db")]).text.contains(
+                "the server returned 401 Unauthorized"))
         #expect(try Run(Program.offlineTool, hot + ["--user", "root:\(Self.secret)", testDir("flag.db")]).succeeded)
         let variable = try Run(
-            Program.offlineTool, hot + [testDir("variable.db")], environment: ["ETCDCTL_USERNAME": "root:\(Self.secret)"])
+            Program.offlineTool, hot + [testDir("variable.db")],
+            environment: ["ETCDCTL_USERNAME": "root:\(Self.secret)"])
         #expect(variable.succeeded, "\(variable.text)")
         #expect(try server.stop() == .signal(SIGTERM))
 
@@ -95,7 +102,8 @@ struct UsersAndRolesTests {
         leader.kill()
         _ = try cluster.leader()
         let revoke = try root(follower.client()).request(
-            "PUT", "/v2/auth/roles/app", json: #"{"role":"app","revoke":{"kv":{"read":["/app/*"],"write":["/app/*"]}}}"#)
+            "PUT", "/v2/auth/roles/app", json: #"{"role":"app","revoke":{"kv":{"read":["/app/*"],"write":["/app/*"]}}}"#
+        )
         #expect(revoke.status == 200, "\(revoke.text)")
         #expect(try watcher.nextEvent() == nil, "the watch must end when its permission is revoked")
         try leader.spawn()

@@ -3,10 +3,12 @@ import Testing
 
 /// Listen addresses of members and gateways.
 @Suite(
-    "Addresses", .blocking, .enabled(if: NetworkNamespace.unavailableReason == nil, "\(NetworkNamespace.unavailableReason ?? "")")
+    "Addresses", .blocking,
+    .enabled(if: NetworkNamespace.unavailableReason == nil, "\(NetworkNamespace.unavailableReason ?? "")")
 )
 struct AddressTests {
-    @Test("Wildcard addresses work when IPv6 is limited to the loopback interface or disabled", arguments: [true, false])
+    @Test(
+        "Wildcard addresses work when IPv6 is limited to the loopback interface or disabled", arguments: [true, false])
     func wildcardAddressWorksWithLoopbackOnlyOrNoIPv6(hasIPv6: Bool) throws {
         let testDir = try TestDirectory()
         let network = try NetworkNamespace(addresses: ["10.77.0.1"], records: [], in: testDir)

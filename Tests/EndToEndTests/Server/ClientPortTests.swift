@@ -120,8 +120,10 @@ struct ClientPortTests {
         let child = try Child(
             Program.server,
             [
-                "--data-dir", testDir("data"), "--listen-client-urls", "http://0.0.0.0:\(port)", "--advertise-client-urls",
-                "http://[::1]:\(port)", "--listen-peer-urls", "http://0.0.0.0:\(peerPort)", "--initial-advertise-peer-urls",
+                "--data-dir", testDir("data"), "--listen-client-urls", "http://0.0.0.0:\(port)",
+                "--advertise-client-urls",
+                "http://[::1]:\(port)", "--listen-peer-urls", "http://0.0.0.0:\(peerPort)",
+                "--initial-advertise-peer-urls",
                 "http://127.0.0.1:\(peerPort)", "--initial-cluster", "default=http://127.0.0.1:\(peerPort)",
             ], output: testDir("log"))
         #expect(

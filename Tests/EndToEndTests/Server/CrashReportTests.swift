@@ -4,7 +4,8 @@ import Testing
 @Suite(
     "Crash reports", .blocking,
     .enabled(
-        if: ["addr2line", "cc", "swiftc", "systemd-analyze"].allSatisfy(Program.isInstalled) && Program.python.has("ctypes"),
+        if: ["addr2line", "cc", "swiftc", "systemd-analyze"].allSatisfy(Program.isInstalled)
+            && Program.python.has("ctypes"),
         "needs binutils, cc, swiftc, systemd-analyze and Python"))
 struct CrashReportTests {
     #if arch(x86_64)
@@ -31,7 +32,9 @@ struct CrashReportTests {
             cc -O2 -D_Nonnull= -fPIC -c -I "$1/include" "$1/crash_report.c"
             swiftc -O -gline-tables-only -Xlinker --build-id -I "$1/include" "$2" crash_report.o -o crashing
             """
-        let sources = [Repository.root + "/Sources/System/CCrashReport", Repository.endToEndTests + "/Clients/crashing.swift"]
+        let sources = [
+            Repository.root + "/Sources/System/CCrashReport", Repository.endToEndTests + "/Clients/crashing.swift",
+        ]
         let run = try Run("sh", ["-ec", script, testDir.path] + sources, seconds: 600)
         try #require(run.succeeded, "\(run.text)")
         return testDir("crashing")
@@ -84,6 +87,8 @@ struct CrashReportTests {
         #expect(member.log.contains("fatal signal \(name) in etclite "))
         let symbols = ProcessInfo.processInfo.environment["ETCLITE_TEST_SYMBOLS"] ?? Program.server
         let lines = try resolve(member.log, symbols: symbols)
-        for file in ["EtcliteServer", "WorkerThread", "SelectableEventLoop"] { #expect(lines.contains(file + ".swift:")) }
+        for file in ["EtcliteServer", "WorkerThread", "SelectableEventLoop"] {
+            #expect(lines.contains(file + ".swift:"))
+        }
     }
 }

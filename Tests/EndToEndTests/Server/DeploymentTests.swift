@@ -37,22 +37,26 @@ struct DeploymentTests {
     @Test func emptyDirectoriesOfEtcdAreNoObstacle() throws {
         let testDir = try TestDirectory()
         for name in ["snap", "wal"] {
-            try FileManager.default.createDirectory(atPath: testDir("data/member/" + name), withIntermediateDirectories: true)
+            try FileManager.default.createDirectory(
+                atPath: testDir("data/member/" + name), withIntermediateDirectories: true)
         }
         try Server(testDir("data"), flags: ["--import-etcd"]).stop()
     }
 
-    @Test(arguments: [#"caf\351"#, String(repeating: String(repeating: "x", count: 99) + "/", count: 6)], [false, true])
+    @Test(
+        arguments: [#"caf\351"#, String(repeating: String(repeating: "x", count: 99) + "/", count: 6)], [false, true])
     func unusablePathIsRejectedBeforeAnythingIsCreated(name: String, isVariable: Bool) throws {
         let testDir = try TestDirectory()
         let member = try ManualMember("a", in: testDir)
         let path = #""$(printf "$1")""#
         let script =
-            "cd \(testDir.path); " + (isVariable ? "export ETCD_DATA_DIR=\(path); exec $0" : "exec $0 --data-dir \(path)")
+            "cd \(testDir.path); "
+            + (isVariable ? "export ETCD_DATA_DIR=\(path); exec $0" : "exec $0 --data-dir \(path)")
             + " --listen-peer-urls \(member.peerURL) --listen-client-urls \(member.clientURL) --advertise-client-urls \(member.clientURL)"
         let run = try Run("sh", ["-c", script, Program.server, name], seconds: 20)
         #expect(
-            run.termination == .exit(1) && run.text.contains(name.hasPrefix("x") ? "too long" : "not valid UTF-8"), "\(run.text)")
+            run.termination == .exit(1) && run.text.contains(name.hasPrefix("x") ? "too long" : "not valid UTF-8"),
+            "\(run.text)")
         #expect(Files.names(testDir.path).isEmpty)
     }
 
@@ -60,7 +64,8 @@ struct DeploymentTests {
     func memberStartsWithoutProc() throws {
         let testDir = try TestDirectory()
         let member = try ManualMember("a", in: testDir)
-        let script = "#!/bin/sh\nexec unshare -m sh -c 'mount -t tmpfs none /proc && exec \"$@\"' sh \(Program.server) \"$@\"\n"
+        let script =
+            "#!/bin/sh\nexec unshare -m sh -c 'mount -t tmpfs none /proc && exec \"$@\"' sh \(Program.server) \"$@\"\n"
         try Files.write(Array(script.utf8), to: testDir("start"))
         chmod(testDir("start"), 0o700)
         try member.spawn(bootstrapFlags: ["--initial-cluster", "a=" + member.peerURL], program: testDir("start"))
@@ -122,11 +127,13 @@ struct DeploymentTests {
             try Run(Program.client, ["--endpoints", member.url] + words, environment: variables)
         }
         #expect(
-            try ctl("put", "k", "v").succeeded && member.curl("/v2/keys/old", ["-XPUT", "-dvalue=v"], as: "client").succeeded)
+            try ctl("put", "k", "v").succeeded
+                && member.curl("/v2/keys/old", ["-XPUT", "-dvalue=v"], as: "client").succeeded)
         for history in [try ctl("history", "k").text, try ctl("history", "--v2", "/old").text] {
             #expect(history.contains(",CN=root%40example"), "\(history)")
         }
-        let backup = try Program.etcliteutl("backup", "--endpoints", member.url, testDir("saved.db"), environment: variables)
+        let backup = try Program.etcliteutl(
+            "backup", "--endpoints", member.url, testDir("saved.db"), environment: variables)
         #expect(backup.succeeded, "\(backup.text)")
     }
 }

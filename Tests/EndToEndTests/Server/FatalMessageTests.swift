@@ -20,7 +20,8 @@ struct FatalMessageTests {
         let testDir = try TestDirectory()
         #expect(try command(testDir("data"), flags: ["--name", "unlisted"]) == "etclite --help")
         #expect(
-            try command(testDir("data"), flags: ["--log-format=text", "--log-outputs", testDir("none/log")]) == "etclite --help")
+            try command(testDir("data"), flags: ["--log-format=text", "--log-outputs", testDir("none/log")])
+                == "etclite --help")
         try Files.write([1], to: testDir("file"))
         #expect(try command(testDir("file")) == "namei -l \(testDir("file"))")
     }

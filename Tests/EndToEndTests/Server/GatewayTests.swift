@@ -10,9 +10,12 @@ struct GatewayTests {
         let port = try Ports.free()
         let endpoints = ports.map { "http://127.0.0.1:\($0)" }.joined(separator: ",")
         let child = try Child(
-            Program.server, ["gateway", "start", "--endpoints", endpoints, "--listen-addr", "127.0.0.1:\(port)"] + flags,
+            Program.server,
+            ["gateway", "start", "--endpoints", endpoints, "--listen-addr", "127.0.0.1:\(port)"] + flags,
             output: testDir("gateway.log"))
-        guard eventually(within: 20, { child.text.contains("ready to proxy client requests") }) else { throw Failure(child.text) }
+        guard eventually(within: 20, { child.text.contains("ready to proxy client requests") }) else {
+            throw Failure(child.text)
+        }
         return (child, port)
     }
 
@@ -61,7 +64,8 @@ struct GatewayTests {
             "gateway", "start", "--endpoints", "127.0.0.1:1,localhost:\(port)", "--listen-addr", "127.0.0.1:\(port)",
         ]
         let child = try Child(Program.server, arguments, output: testDir("log"))
-        #expect(child.wait(seconds: 20) == .exit(1) && child.text.contains("the gateway's own address"), "\(child.text)")
+        #expect(
+            child.wait(seconds: 20) == .exit(1) && child.text.contains("the gateway's own address"), "\(child.text)")
     }
 
     @Test("The gateway applies backpressure for clients that do not read, and supports half-closed connections")
@@ -71,7 +75,9 @@ struct GatewayTests {
         let value = String(repeating: "v", count: 1 << 20)
         for number in 0..<20 { #expect(try server.client().putWithoutEcho("/l/\(number)", value).isSuccess) }
         let (child, port) = try gateway([server.port], in: testDir)
-        let clients = try (0..<20).map { _ in try Socket.sendWithoutReading(port, RawRequest.get("/v2/keys/l?recursive=true")) }
+        let clients = try (0..<20).map { _ in
+            try Socket.sendWithoutReading(port, RawRequest.get("/v2/keys/l?recursive=true"))
+        }
         usleep(1_000_000)
         // The 20 responses are 20 MiB each.
         #expect(try child.bytes(of: .resident) < 100 << 20)
@@ -92,7 +98,8 @@ struct GatewayTests {
         defer { held.close() }
         let run = try Run(Program.server, ["gateway", "start", "--listen-addr", "127.0.0.1:\(port)"])
         #expect(
-            run.termination == .exit(1) && run.text.contains("listen tcp 127.0.0.1:\(port): bind: address already in use"),
+            run.termination == .exit(1)
+                && run.text.contains("listen tcp 127.0.0.1:\(port): bind: address already in use"),
             "\(run.text)")
         #expect(
             try Run(Program.server, ["gateway", "start", "--endpoints", "a"]).text.hasSuffix(

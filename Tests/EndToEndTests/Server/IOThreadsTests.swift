@@ -45,7 +45,8 @@ struct IOThreadsTests {
     @Test func requestsThatWaitForTheStartSeeThePublishedMember() throws {
         let members = try ["a", "b"].map { try ManualMember($0, in: testDir) }
         // The election timeout lengthens the time for which requests wait.
-        try members[0].spawn(members, flags: ["--io-threads", "4", "--election-timeout", "10000", "--heartbeat-interval", "100"])
+        try members[0].spawn(
+            members, flags: ["--io-threads", "4", "--election-timeout", "10000", "--heartbeat-interval", "100"])
         try #require(eventually { (try? HTTPClient(port: members[0].port).request("GET", "/version")) != nil })
         let waiting = ConcurrentRequests()
         for number in 0..<4 { waiting.start("\(number)", members[0].port) { try $0.request("GET", "/v2/members") } }
@@ -97,7 +98,8 @@ struct IOThreadsTests {
                 text += try #require(try watcher.nextChunk())
                 guard text.hasSuffix("\n") else { continue }
                 for line in text.split(separator: "\n") {
-                    let result = (try JSONSerialization.jsonObject(with: Data(line.utf8)) as? [String: [String: Any]])?["result"]
+                    let result = (try JSONSerialization.jsonObject(with: Data(line.utf8)) as? [String: [String: Any]])?[
+                        "result"]
                     let events = result?["events"] as? [[String: Any]] ?? []
                     received += events.map { V3JSONClient.KeyState($0["kv"] as? [String: Any] ?? [:]).modified }
                 }
@@ -127,7 +129,9 @@ struct IOThreadsTests {
         }
         let values = try MetricsPage(port: server.port).values
         #expect(values[#"etcd_http_received_total{method="PUT"}"#] == 4)
-        #expect(values[#"grpc_server_started_total{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#] == 4)
+        #expect(
+            values[#"grpc_server_started_total{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#]
+                == 4)
         #expect(values["etcd_mvcc_put_total"] == 4 && values["etclite_client_connections"] == 5)
         withExtendedLifetime(clients) {}
     }
@@ -180,7 +184,9 @@ struct IOThreadsTests {
         let root = #"{"name":"root","password":"pw"}"#
         @discardableResult
         func post(_ path: String, _ json: String, fields: String = "") throws -> String {
-            user.send("POST /v3/auth/\(path) HTTP/1.1\r\nHost: x\r\n\(fields)Content-Length: \(json.utf8.count)\r\n\r\n\(json)")
+            user.send(
+                "POST /v3/auth/\(path) HTTP/1.1\r\nHost: x\r\n\(fields)Content-Length: \(json.utf8.count)\r\n\r\n\(json)"
+            )
             return try user.receiveResponse()
         }
         try post("user/add", root)

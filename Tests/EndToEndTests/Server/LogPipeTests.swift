@@ -43,7 +43,8 @@ struct LogPipeTests {
     @Test("Members elect a leader, serve and stop normally, and their log lines arrive in order once the pipe is read")
     func blockedLogDoesNotStallMembers() throws {
         let testDir = try TestDirectory()
-        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--log-level", "debug", "--log-format=text"])
+        let cluster = try LocalCluster(
+            ["a", "b", "c"], in: testDir, flags: ["--log-level", "debug", "--log-format=text"])
         let pipes = try cluster.members.map { try FullPipe($0.directory + ".log") }
         for member in cluster.members { try member.spawn() }
         for member in cluster.members { try #require(awaitHealthy(member), "\(member.name) is not healthy") }
@@ -60,7 +61,8 @@ struct LogPipeTests {
         let steps = ["name = \(rest[0].name)", "starting member", "ready to serve client requests"].map {
             text.range(of: $0)?.lowerBound
         }
-        #expect(!steps.contains(nil) && steps.compactMap { $0 } == steps.compactMap { $0 }.sorted(), "\(text.suffix(4000))")
+        #expect(
+            !steps.contains(nil) && steps.compactMap { $0 } == steps.compactMap { $0 }.sorted(), "\(text.suffix(4000))")
 
         // One member's pipe is still full, and it must exit anyway.
         for member in rest { #expect(try member.stop() == .signal(SIGTERM)) }

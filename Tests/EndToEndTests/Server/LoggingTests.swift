@@ -17,7 +17,9 @@ struct LoggingTests {
         _ message: String, in log: @autoclosure () -> String, where matches: (Line) -> Bool = { _ in true }
     ) throws -> Line {
         _ = eventually(within: 60) { lines(log(), message).contains(where: matches) }
-        guard let line = lines(log(), message).first(where: matches) else { throw Failure("no \"\(message)\" in \(log())") }
+        guard let line = lines(log(), message).first(where: matches) else {
+            throw Failure("no \"\(message)\" in \(log())")
+        }
         return line
     }
 
@@ -30,7 +32,9 @@ struct LoggingTests {
         return try #require(Double(number)) * unit
     }
 
-    private static func text(_ path: String) -> String { String(decoding: (try? Files.read(path)) ?? [], as: UTF8.self) }
+    private static func text(_ path: String) -> String {
+        String(decoding: (try? Files.read(path)) ?? [], as: UTF8.self)
+    }
 
     @Test("Start, restart, member changes and shutdown have the messages and fields of etcd 3.5")
     func lifecycleLinesHaveEtcdsForm() throws {
@@ -41,7 +45,8 @@ struct LoggingTests {
         let own = try a.id()
         let other = try b.id()
         for message in [
-            "starting local member", "now serving peer/client/metrics", "published local member to cluster through raft",
+            "starting local member", "now serving peer/client/metrics",
+            "published local member to cluster through raft",
         ] {
             #expect(try Self.awaitLine(message, in: a.log)["local-member-id"] as? String == own)
         }
@@ -53,7 +58,8 @@ struct LoggingTests {
         var added: Line?
         #expect(
             try eventually(within: 60) {
-                added = try client.call("cluster/member/add", ["peerURLs": [url], "isLearner": true])?["member"] as? Line
+                added =
+                    try client.call("cluster/member/add", ["peerURLs": [url], "isLearner": true])?["member"] as? Line
                 return added != nil
             })
         let line = try Self.awaitLine("added member", in: a.log) { $0["added-peer-peer-urls"] as? [String] == [url] }
@@ -101,7 +107,9 @@ struct LoggingTests {
         let testDir = try TestDirectory()
         let server = try Server(
             testDir("data"),
-            flags: ["--logger=zap", "--warning-unary-request-duration=1ns", "--experimental-warning-apply-duration=1ns"])
+            flags: [
+                "--logger=zap", "--warning-unary-request-duration=1ns", "--experimental-warning-apply-duration=1ns",
+            ])
         func control(_ arguments: String...) throws {
             let run = try Run(
                 Program.client, ["--endpoints=127.0.0.1:\(server.port)", "--command-timeout=60s"] + arguments,
@@ -121,7 +129,8 @@ struct LoggingTests {
             $0["response type"] as? String == "/etcdserverpb.KV/Range"
         }
         #expect(
-            range["request content"] as? String == #"key:"/big/" range_end:"/big0" limit:2 sort_order:DESCEND sort_target:VALUE"#)
+            range["request content"] as? String
+                == #"key:"/big/" range_end:"/big0" limit:2 sort_order:DESCEND sort_target:VALUE"#)
         #expect(range["level"] as? String == "warn" && range["user"] as? String == "root")
         #expect((range["remote"] as? String)?.hasPrefix("127.0.0.1:") == true)
         #expect(range["response count"] as? Int == 3 && range["response size"] as? Int ?? 0 > 240_000)
@@ -132,7 +141,9 @@ struct LoggingTests {
         let put = try Self.awaitLine("request stats", in: server.log) {
             $0["request content"] as? String == #"key:"/big/1" value_size:120000"#
         }
-        let v2 = try Self.awaitLine("request stats", in: server.log) { $0["response type"] as? String == "PUT /v2/keys" }
+        let v2 = try Self.awaitLine("request stats", in: server.log) {
+            $0["response type"] as? String == "PUT /v2/keys"
+        }
         for (line, isWrite) in [(range, false), (put, true), (v2, true)] {
             let stages = try ["queue", "consensus", "fsync", "apply", "send"].map { try Self.seconds(line[$0]) }
             #expect(try abs(stages.reduce(0, +) - Self.seconds(line["time spent"])) < 1e-6, "\(line)")
@@ -140,10 +151,14 @@ struct LoggingTests {
         }
         try server.stop()
         #expect(!server.log.contains("secret") && !server.log.contains("c2VjcmV0"))
-        #expect(server.log.contains("...(100001 bytes)") && server.log.split(separator: "\n").allSatisfy { $0.utf8.count < 2000 })
+        #expect(
+            server.log.contains("...(100001 bytes)")
+                && server.log.split(separator: "\n").allSatisfy { $0.utf8.count < 2000 })
     }
 
-    @Test("A slow gRPC read is logged once its response is sent", .enabled(if: Program.isInstalled("etcdctl"), "needs etcdctl"))
+    @Test(
+        "A slow gRPC read is logged once its response is sent",
+        .enabled(if: Program.isInstalled("etcdctl"), "needs etcdctl"))
     func slowGRPCReadIsLogged() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: ["--logger=zap", "--warning-unary-request-duration=1ns"])
@@ -151,7 +166,8 @@ struct LoggingTests {
             _ = try V3JSONClient(port: server.port).put("/big/\(number)", String(repeating: "x", count: 500_000))
         }
         let arguments = [
-            "--endpoints=127.0.0.1:\(server.port)", "--command-timeout=60s", "--dial-timeout=60s", "get", "/big/", "--prefix",
+            "--endpoints=127.0.0.1:\(server.port)", "--command-timeout=60s", "--dial-timeout=60s", "get", "/big/",
+            "--prefix",
         ]
         #expect(try Run("etcdctl", arguments, environment: ["ETCDCTL_API": "3"]).succeeded)
         let line = try Self.awaitLine("request stats", in: server.log) { $0["response count"] as? Int == 3 }
@@ -184,7 +200,9 @@ struct LoggingTests {
         let path = testDir("logs/etcd.log")
         let old = String(repeating: "x", count: (1 << 20) - 1) + "\n"
         try Files.write(Array(old.utf8), to: path)
-        for name in ["etcd-2001-01-01T00-00-00.000.log", "etcd-other.log"] { try Files.write([1], to: testDir("logs/" + name)) }
+        for name in ["etcd-2001-01-01T00-00-00.000.log", "etcd-other.log"] {
+            try Files.write([1], to: testDir("logs/" + name))
+        }
         let server = try Server(
             testDir("data"),
             flags: [
@@ -193,7 +211,10 @@ struct LoggingTests {
             ])
         #expect(eventually { Self.text(path) == server.log })
         func rotated() -> [String] { Files.names(testDir("logs")).filter { $0.hasPrefix("etcd-2") } }
-        #expect(eventually { rotated().count == 1 && rotated()[0].hasSuffix(".log.gz") && !rotated()[0].hasPrefix("etcd-2001") })
+        #expect(
+            eventually {
+                rotated().count == 1 && rotated()[0].hasSuffix(".log.gz") && !rotated()[0].hasPrefix("etcd-2001")
+            })
         #expect(try Run("gzip", ["-dc", testDir("logs/" + (rotated().first ?? ""))]).text == old)
         #expect(Files.exists(testDir("logs/etcd-other.log")))
     }
@@ -203,7 +224,8 @@ struct LoggingTests {
         let testDir = try TestDirectory()
         #expect(mkfifo(testDir("pipe"), 0o600) == 0)
         let server = try Server(
-            testDir("data"), flags: ["--log-outputs=\(testDir("pipe")),/dev/full,stderr", "--warning-unary-request-duration=1ns"])
+            testDir("data"),
+            flags: ["--log-outputs=\(testDir("pipe")),/dev/full,stderr", "--warning-unary-request-duration=1ns"])
         let client = V3JSONClient(port: server.port)
         // Together the lines exceed the 64 KiB of a pipe.
         for _ in 1...80 { #expect(try client.put(String(repeating: "\u{1}", count: 256), "v") != nil) }

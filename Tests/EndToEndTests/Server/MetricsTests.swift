@@ -21,12 +21,15 @@ struct MetricsTests {
         #expect(
             try eventually(within: 20) {
                 let values = try Self.values(leader)
-                return others.allSatisfy { values["etcd_network_peer_round_trip_time_seconds_count{To=\"\($0)\"}"] ?? 0 >= 1 }
+                return others.allSatisfy {
+                    values["etcd_network_peer_round_trip_time_seconds_count{To=\"\($0)\"}"] ?? 0 >= 1
+                }
             })
         let before = try Self.values(leader)
         #expect(before["etcd_server_has_leader"] == 1 && before["etcd_server_is_leader"] == 1)
         #expect(before["etcd_disk_wal_write_bytes_total"] ?? 0 > 50_000)
-        #expect(before["etcd_server_apply_duration_seconds_count{op=\"PUT\",success=\"true\",version=\"v2\"}"] ?? 0 >= 50)
+        #expect(
+            before["etcd_server_apply_duration_seconds_count{op=\"PUT\",success=\"true\",version=\"v2\"}"] ?? 0 >= 50)
         #expect(before["etcd_disk_wal_fsync_duration_seconds_count"] ?? 0 > 0)
         #expect(before["etcd_mvcc_db_total_size_in_bytes"] ?? 0 > 0)
         for other in others {
@@ -52,7 +55,8 @@ struct MetricsTests {
         "gRPC latency histograms are exported with --metrics extensive, under the labels that etcd's alerts use",
         arguments: [false, true])
     func grpcLatencyHistogramRequiresExtensiveMetrics(isExtensive: Bool) throws {
-        let cluster = try LocalCluster(["a"], in: TestDirectory(), flags: isExtensive ? ["--metrics", "extensive"] : [])
+        let cluster = try LocalCluster(
+            ["a"], in: TestDirectory(), flags: isExtensive ? ["--metrics", "extensive"] : [])
         try cluster.start()
         for number in 1...5 { _ = try V3JSONClient(port: cluster.members[0].port).put("/k", "\(number)") }
         let values = try Self.values(cluster.members[0])
@@ -72,7 +76,8 @@ struct MetricsTests {
         try cluster.start()
         let own = HTTPClient(port: port, timeoutSeconds: 20)
         for path in [
-            "/metrics", "/health", "/livez", "/readyz", "/readyz?verbose", "/livez/serializable_read", "/readyz/non_learner",
+            "/metrics", "/health", "/livez", "/readyz", "/readyz?verbose", "/livez/serializable_read",
+            "/readyz/non_learner",
         ] {
             #expect(try own.request("GET", path).status == 200, "\(path)")
         }
@@ -110,12 +115,14 @@ struct MetricsTests {
         func watches(_ member: LocalCluster.Member) throws -> [Double?] {
             let values = try Self.values(member)
             return [
-                values["grpc_server_started_total{" + watch], values["grpc_server_handled_total{grpc_code=\"Canceled\"," + watch],
+                values["grpc_server_started_total{" + watch],
+                values["grpc_server_handled_total{grpc_code=\"Canceled\"," + watch],
             ]
         }
         let socket = try Socket(connectingTo: cluster.members[0].port)
         let body = #"{"create_request":{"key":"aw=="}}"#
-        try socket.send(Array("POST /v3/watch HTTP/1.1\r\nHost: x\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)".utf8))
+        try socket.send(
+            Array("POST /v3/watch HTTP/1.1\r\nHost: x\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)".utf8))
         #expect(try eventually(within: 10) { try watches(cluster.members[0]) == [1, 0] })
         socket.close()
         #expect(try eventually(within: 10) { try watches(cluster.members[0]) == [1, 1] })
@@ -131,9 +138,11 @@ struct MetricsTests {
         _ = try client.call("lease/keepalive", ["ID": lease])
         _ = try client.call("lease/revoke", ["ID": lease])
         // One delete that removes two keys, and a transaction with a put and a range.
-        _ = try client.call("kv/deleterange", ["key": V3JSONClient.base64("/k4"), "range_end": V3JSONClient.base64("/k6")])
+        _ = try client.call(
+            "kv/deleterange", ["key": V3JSONClient.base64("/k4"), "range_end": V3JSONClient.base64("/k6")])
         let key = V3JSONClient.base64("/k9")
-        _ = try client.call("kv/txn", ["success": [["requestPut": ["key": key, "value": key]], ["requestRange": ["key": key]]]])
+        _ = try client.call(
+            "kv/txn", ["success": [["requestPut": ["key": key, "value": key]], ["requestRange": ["key": key]]]])
         for _ in 1...2 {
             var values: [String: Double] = [:]
             // A busy member omits the number of keys.
@@ -162,13 +171,16 @@ struct MetricsTests {
             let target = try #require(UInt64(try cluster.followers(of: leader)[0].id(), radix: 16))
             #expect(
                 try eventually(within: 60) {
-                    _ = try V3JSONClient(port: leader.port).call("maintenance/transfer-leadership", ["targetID": "\(target)"])
+                    _ = try V3JSONClient(port: leader.port).call(
+                        "maintenance/transfer-leadership", ["targetID": "\(target)"])
                     return try zip(counts(), before).allSatisfy { $0 > $1 }
                 })
         }
     }
 
-    @Test("Requests, messages, events and compacted keys are counted under the names of etcd 3.7 and of Zabbix's template")
+    @Test(
+        "Requests, messages, events and compacted keys are counted under the names of etcd 3.7 and of Zabbix's template"
+    )
     func requestsEventsAndCompactionsAreCounted() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: ["--feature-gates=LeaseCheckpoint=true"])
@@ -183,7 +195,9 @@ struct MetricsTests {
         _ = try client.call("kv/txn", ["success": [["requestRange": ["key": key]]]])
         _ = try client.call("lease/grant", ["TTL": "100"])
         _ = try client.call("kv/compaction", ["revision": "4"])
-        #expect(eventually { server.log.contains(#"finished scheduled compaction {"compact-revision":4,"#) }, "\(server.log)")
+        #expect(
+            eventually { server.log.contains(#"finished scheduled compaction {"compact-revision":4,"#) },
+            "\(server.log)")
         let values = try MetricsPage(port: server.port).values
         let put = #"{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#
         let watch = #"{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"}"#
@@ -199,7 +213,8 @@ struct MetricsTests {
             #"etcd_server_client_requests_total{client_api_version="unknown",type="stream"}"#: 1,
             #"etcd_server_feature_enabled{name="LeaseCheckpoint",stage="ALPHA"}"#: 1,
             #"etcd_server_feature_enabled{name="InitialCorruptCheck",stage="ALPHA"}"#: 0,
-            #"etcd_debugging_lease_ttl_total_bucket{le="64"}"#: 0, #"etcd_debugging_lease_ttl_total_bucket{le="128"}"#: 1,
+            #"etcd_debugging_lease_ttl_total_bucket{le="64"}"#: 0,
+            #"etcd_debugging_lease_ttl_total_bucket{le="128"}"#: 1,
             "grpc_server_msg_received_total" + put: 4, "grpc_server_msg_sent_total" + put: 3,
             "grpc_server_msg_received_total" + watch: 1, "grpc_server_msg_sent_total" + watch: 4,
             "etcd_debugging_mvcc_events_total": 3, "etcd_debugging_mvcc_db_compaction_keys_total": 2,

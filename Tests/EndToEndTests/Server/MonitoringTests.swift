@@ -10,7 +10,9 @@ struct MonitoringTests {
         let text = String(decoding: try Files.read(Repository.root + "/docs/metrics.md"), as: UTF8.self)
         var rows: [String: (type: String, status: String)] = [:]
         for line in text.components(separatedBy: "\n") where line.hasPrefix("| `") {
-            let cells = line.components(separatedBy: "|").map { $0.trimmingCharacters(in: CharacterSet(charactersIn: " `")) }
+            let cells = line.components(separatedBy: "|").map {
+                $0.trimmingCharacters(in: CharacterSet(charactersIn: " `"))
+            }
             #expect(rows.updateValue((cells[2], cells[3]), forKey: cells[1]) == nil, "\(cells[1]) is listed twice")
         }
         return rows
@@ -20,9 +22,11 @@ struct MonitoringTests {
     private static func cluster(in testDir: TestDirectory) throws -> LocalCluster {
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--metrics=extensive", "--auto-tls"])
         for member in cluster.members {
-            try FileManager.default.createDirectory(atPath: testDir(member.name + "-archive"), withIntermediateDirectories: true)
+            try FileManager.default.createDirectory(
+                atPath: testDir(member.name + "-archive"), withIntermediateDirectories: true)
             member.flags += [
-                "--archive-dir", testDir(member.name + "-archive"), "--listen-metrics-urls=https://127.0.0.1:\(try Ports.free())",
+                "--archive-dir", testDir(member.name + "-archive"),
+                "--listen-metrics-urls=https://127.0.0.1:\(try Ports.free())",
             ]
         }
         try cluster.start()
@@ -62,7 +66,8 @@ struct MonitoringTests {
             "etcd",
             [
                 "--data-dir", testDir("etcd"), "--listen-client-urls=http://127.0.0.1:\(port)",
-                "--advertise-client-urls=http://127.0.0.1:\(port)", "--listen-peer-urls", peer, "--initial-advertise-peer-urls",
+                "--advertise-client-urls=http://127.0.0.1:\(port)", "--listen-peer-urls", peer,
+                "--initial-advertise-peer-urls",
                 peer, "--initial-cluster", "default=" + peer, "--metrics=extensive",
             ], output: testDir("etcd.log"))
         try #require(eventually(within: 60) { (try? V3JSONClient(port: port).put("/k", "v")) != nil }, "\(etcd.text)")
@@ -86,7 +91,9 @@ struct MonitoringTests {
         "The alert rules are valid and fire as their unit tests expect",
         .enabled(if: Program.isInstalled("promtool"), "needs promtool"))
     func rulesPassPromtool() throws {
-        for arguments in [["check", "rules", Self.files + "/alerts.yml"], ["test", "rules", Self.files + "/alerts-test.yml"]] {
+        for arguments in [
+            ["check", "rules", Self.files + "/alerts.yml"], ["test", "rules", Self.files + "/alerts-test.yml"],
+        ] {
             let run = try Run("promtool", arguments, seconds: 600)
             #expect(run.succeeded, "\(run.text)")
         }
@@ -102,7 +109,8 @@ struct MonitoringTests {
         let lint = try Run("sh", ["-c", #"promtool check metrics <"$0""#, testDir("page")])
         // Some of etcd's names break the naming conventions, as does the unit of one name that is already released.
         let complaints = lint.text.split(separator: "\n").filter {
-            !($0.hasPrefix("etcd_") && $0.contains(" suffix")) && !$0.hasPrefix("etclite_tls_days_until_expiry use base unit")
+            !($0.hasPrefix("etcd_") && $0.contains(" suffix"))
+                && !$0.hasPrefix("etclite_tls_days_until_expiry use base unit")
         }
         #expect(complaints == [])
 
@@ -157,6 +165,7 @@ struct MonitoringTests {
     /// A rule with a misspelt series would never fire.
     private static func ruleSeries() throws -> [String] {
         let text = String(decoding: try Files.read(files + "/alerts.yml"), as: UTF8.self)
-        return Set(text.matches(of: /(?:etcd|etclite|grpc_server|process)_[a-z_]+(?:\{[^}]*\})?/).map { String($0.0) }).sorted()
+        return Set(text.matches(of: /(?:etcd|etclite|grpc_server|process)_[a-z_]+(?:\{[^}]*\})?/).map { String($0.0) })
+            .sorted()
     }
 }

@@ -63,7 +63,9 @@ struct OperationTests {
         #expect(awaitMessage("STOPPING=1"))
     }
 
-    @Test("No watchdog ping is sent if WATCHDOG_PID names another process, and READY is not sent before there is a quorum")
+    @Test(
+        "No watchdog ping is sent if WATCHDOG_PID names another process, and READY is not sent before there is a quorum"
+    )
     func noNotificationBeforeQuorumOrForForeignWatchdog() throws {
         let testDir = try TestDirectory()
         let socket = try NotifySocket(testDir("notify"))
@@ -113,13 +115,17 @@ struct OperationTests {
         try FileManager.default.moveItem(atPath: files[1], toPath: files[1] + ".1")
         server.child.send(SIGHUP)
         #expect(
-            eventually { log(files[1]).contains("received hangup signal") || log(files[0]).contains("received hangup signal") })
+            eventually {
+                log(files[1]).contains("received hangup signal") || log(files[0]).contains("received hangup signal")
+            })
         #expect(try server.stop() == .signal(SIGTERM))
         #expect(log(files[0]) == server.log && server.log.contains("closed etcd server"))
         #expect(log(files[1] + ".1") + log(files[1]) == server.log && log(files[1]).contains("closed etcd server"))
     }
 
-    @Test("SIGHUP reloads the log level from the configuration file and reopens the log file without interrupting clients")
+    @Test(
+        "SIGHUP reloads the log level from the configuration file and reopens the log file without interrupting clients"
+    )
     func sighupReloadsLogLevelAndReopensLogFile() throws {
         let testDir = try TestDirectory()
         let file = testDir("log.txt")
@@ -184,7 +190,8 @@ struct OperationTests {
         let outer = try Child(
             "unshare",
             [
-                "--pid", "--fork", "--kill-child", Program.server, "--data-dir", testDir("data"), "--listen-client-urls", url,
+                "--pid", "--fork", "--kill-child", Program.server, "--data-dir", testDir("data"),
+                "--listen-client-urls", url,
                 "--advertise-client-urls", url, "--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL,
                 "--initial-cluster", "default=\(peerURL)",
             ], output: testDir("log"))

@@ -4,8 +4,8 @@ import Testing
 /// Unusual process environments: preloaded libraries, closed descriptors and unwritable output.
 @Suite("Process start", .blocking)
 struct ProcessStartTests {
-    /// Only meaningful with a statically linked Swift runtime, as in the release build (`ETCLITE_BIN`). The shared runtime of an
-    /// unoptimized build captures the arguments before a preloaded library runs.
+    /// Only meaningful with a statically linked Swift runtime, as in the release build (`ETCLITE_BIN`). The shared
+    /// runtime of an unoptimized build captures the arguments before a preloaded library runs.
     @Test("Arguments survive a preloaded library that reallocates the environment before main")
     func argumentsSurvivePreloadedLibraryThatMovesEnvironment() throws {
         try Program.skipUnlessInstalled("cc")
@@ -31,18 +31,23 @@ struct ProcessStartTests {
         let tool = try Run(Program.offlineTool, ["status", testDir("none")], environment: environment, seconds: 20)
         #expect(tool.termination != .exit(0) && tool.text.contains(testDir("none")), "\(tool.text)")
         // Arguments that are empty or contain spaces.
-        let rejected = try Run(Program.server, ["--name", "", "--snapshot-count", "x y"], environment: environment, seconds: 20)
+        let rejected = try Run(
+            Program.server, ["--name", "", "--snapshot-count", "x y"], environment: environment, seconds: 20)
         #expect(rejected.termination == .exit(2) && rejected.text.contains("\"x y\""), "\(rejected.text)")
     }
 
     @Test("A link of any name to etclitectl starts the client, by path and through PATH")
     func linkToClientStartsClient() throws {
         let testDir = try TestDirectory()
-        for (link, target) in [("etclite", Program.server), ("etclitectl", "etclite"), ("e", "etclitectl"), ("s", "etclite")] {
+        for (link, target) in [
+            ("etclite", Program.server), ("etclitectl", "etclite"), ("e", "etclitectl"), ("s", "etclite"),
+        ] {
             try FileManager.default.createSymbolicLink(atPath: testDir(link), withDestinationPath: target)
         }
         #expect(try Run(testDir("e"), ["--version"]).text.contains("etcdctl version"))
-        #expect(try Run("/bin/sh", ["-c", "e --version"], environment: ["PATH": testDir.path]).text.contains("etcdctl version"))
+        #expect(
+            try Run("/bin/sh", ["-c", "e --version"], environment: ["PATH": testDir.path]).text.contains(
+                "etcdctl version"))
         #expect(try Run(testDir("s"), ["--version"]).text.hasPrefix("etcd Version: "))
     }
 
@@ -52,7 +57,8 @@ struct ProcessStartTests {
         let url = "http://127.0.0.1:\(try Ports.free())"
         let peer = "http://127.0.0.1:\(try Ports.free())"
         let flags = [
-            "--data-dir", testDir("data"), "--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls",
+            "--data-dir", testDir("data"), "--listen-client-urls", url, "--advertise-client-urls", url,
+            "--listen-peer-urls",
             peer,
             "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=\(peer)", "--log-level", "debug",
         ]
@@ -64,7 +70,8 @@ struct ProcessStartTests {
         #expect(try Files.read(testDir("data/member/lock")) == Array("\(child.pid)\n".utf8))
         for descriptor in 0...2 {
             #expect(
-                try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(child.pid)/fd/\(descriptor)") == "/dev/null")
+                try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(child.pid)/fd/\(descriptor)")
+                    == "/dev/null")
         }
         child.send(SIGTERM)
         #expect(child.wait(seconds: 20) == .signal(SIGTERM))
@@ -101,7 +108,8 @@ struct ProcessStartTests {
         ] {
             let response = try server.client().request("POST", "/v2/members", json: "{\"peerURLs\":[\"\(url)\"]}")
             #expect(
-                response.status == 409 && response.text.contains("peerURL exists"), "\(url): \(response.status) \(response.text)")
+                response.status == 409 && response.text.contains("peerURL exists"),
+                "\(url): \(response.status) \(response.text)")
         }
     }
 }

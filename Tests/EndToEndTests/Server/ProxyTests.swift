@@ -20,7 +20,8 @@ struct ProxyTests {
     }
 
     /// Starts a proxy for the cluster and waits until it has found the endpoints.
-    private func proxy(_ cluster: LocalCluster, in testDir: TestDirectory, mode: String = "on", flags: [String] = []) throws
+    private func proxy(_ cluster: LocalCluster, in testDir: TestDirectory, mode: String = "on", flags: [String] = [])
+        throws
         -> ManualMember
     {
         let proxy = try ManualMember("proxy", in: testDir)
@@ -55,7 +56,8 @@ struct ProxyTests {
             ("GET", "/v2/members"),
             ("GET", "/version"), ("GET", "/nowhere"), ("GET", "/v2/keys/../x"), ("PATCH", "/v2/keys/dir"),
             ("DELETE", "/v2/members/zz"),
-            ("GET", "/v2/keys/dir/a?quorum=true"), ("GET", "/health"), ("GET", "/v2/machines"), ("HEAD", "/v2/machines"),
+            ("GET", "/v2/keys/dir/a?quorum=true"), ("GET", "/health"), ("GET", "/v2/machines"),
+            ("HEAD", "/v2/machines"),
         ] {
             let one = try direct.request(verb, target)
             let other = try proxied.request(verb, target)
@@ -130,7 +132,8 @@ struct ProxyTests {
         let held = try #require(proxy.child).bytes(of: .resident) - before
         #expect(held < 20 << 20, "\(held) bytes")
         for client in clients { client.close() }
-        // An unoptimized build of the member needs a third of a second for each of those responses, and longer on a busy host.
+        // An unoptimized build of the member needs a third of a second for each of those responses, and longer on a
+        // busy host.
         #expect(eventually(within: 120) { (try? proxy.client().put("/other", "1"))?.isSuccess == true })
         #expect(try proxy.client().get("/l").body.count > 9 << 20)
     }
@@ -139,7 +142,8 @@ struct ProxyTests {
     func proxySkipsFailedMembersAndRediscoversThem() throws {
         let testDir = try TestDirectory()
         let cluster = try cluster(["a", "b", "c"], in: testDir)
-        let proxy = try proxy(cluster, in: testDir, flags: ["--proxy-failure-wait", "1000", "--proxy-refresh-interval", "500"])
+        let proxy = try proxy(
+            cluster, in: testDir, flags: ["--proxy-failure-wait", "1000", "--proxy-refresh-interval", "500"])
         let client = proxy.client()
         #expect(try client.put("/a", "1").isSuccess)
         // A plain read may be served by a member that has not applied the write yet.
@@ -163,7 +167,8 @@ struct ProxyTests {
             return none.status != 502
         }
         #expect(
-            none.status == 503 && none.text == #"{"message":"httpproxy: zero endpoints currently available"}"#, "\(none.text)")
+            none.status == 503 && none.text == #"{"message":"httpproxy: zero endpoints currently available"}"#,
+            "\(none.text)")
         #expect(eventually { proxy.log.contains("zero endpoints currently available") })
         #expect(
             try client.request("GET", "/metrics").text.contains(
@@ -183,7 +188,8 @@ struct ProxyTests {
         try proxy.awaitLog("endpoints found")
         #expect(
             proxy.log.contains(
-                "proxy: using peer urls [\(cluster.members.map(\.peerURL).sorted().joined(separator: " "))] from cluster file"))
+                "proxy: using peer urls [\(cluster.members.map(\.peerURL).sorted().joined(separator: " "))] from cluster file"
+            ))
         #expect(try proxy.client().get("/a").isSuccess)
         proxy.kill()
         try Files.write(Array("{\"PeerURLs\":".utf8), to: proxy.directory + "/proxy/cluster")
@@ -222,7 +228,9 @@ struct ProxyTests {
         #expect(health.hasPrefix("HTTP/1.0 200 OK\r\n") && health.hasSuffix("{\"health\":\"true\"}"), "\(health)")
         for target in ["127.0.0.1:\(cluster.members[0].port)", "/v2/keys/a"] {
             let response = try exchange("CONNECT \(target) HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-            #expect(response.hasPrefix("HTTP/1.1 404 Not Found\r\n") && response.hasSuffix("404 page not found\n"), "\(response)")
+            #expect(
+                response.hasPrefix("HTTP/1.1 404 Not Found\r\n") && response.hasSuffix("404 page not found\n"),
+                "\(response)")
         }
         #expect(try exchange("OPTIONS * HTTP/1.0\r\n\r\n").hasPrefix("HTTP/1.0 200 OK\r\n"))
         #expect(try proxy.client().put("/a", "1").status == 201)
@@ -230,7 +238,8 @@ struct ProxyTests {
     }
 
     @Test(
-        "With self-signed certificates, the proxy uses TLS on both sides", .enabled(if: Program.isInstalled("curl"), "needs curl")
+        "With self-signed certificates, the proxy uses TLS on both sides",
+        .enabled(if: Program.isInstalled("curl"), "needs curl")
     )
     func proxyWorksWithAutoTLS() throws {
         let testDir = try TestDirectory()
@@ -258,7 +267,8 @@ struct ProxyTests {
         let testDir = try TestDirectory()
         let cluster = try cluster(["a", "b", "c"], in: testDir)
         // The timeout also applies to the members that are not stalled, so it must outlast a commit on a loaded host.
-        let proxy = try proxy(cluster, in: testDir, flags: ["--proxy-read-timeout", "5000", "--proxy-failure-wait", "60000"])
+        let proxy = try proxy(
+            cluster, in: testDir, flags: ["--proxy-read-timeout", "5000", "--proxy-failure-wait", "60000"])
         #expect(try proxy.client().put("/a", "1").isSuccess)
         // A plain read may be served by a member that has not applied the write yet.
         for member in cluster.members { #expect(try eventually { try member.client().get("/a").isSuccess }) }
@@ -274,7 +284,9 @@ struct ProxyTests {
 
     private func descriptors(_ proxy: ManualMember) -> Int { Files.names("/proc/\(proxy.child?.pid ?? 0)/fd").count }
 
-    @Test("A proxy that starts before its cluster serves once the cluster is up, and --proxy does not turn a member into a proxy")
+    @Test(
+        "A proxy that starts before its cluster serves once the cluster is up, and --proxy does not turn a member into a proxy"
+    )
     func proxyStartedBeforeClusterServesOnceItIsUp() throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a"], in: testDir)
@@ -310,7 +322,8 @@ struct ProxyTests {
         proxy.initialCluster = member.initialCluster
         try proxy.spawn()
         try proxy.awaitLog("endpoints found")
-        #expect(eventually { proxy.log.contains("clients that send no password get the permissions of its common name") })
+        #expect(
+            eventually { proxy.log.contains("clients that send no password get the permissions of its common name") })
         let long = String(repeating: "v", count: 1 << 20)
         try Files.write(Array("value=\(long)".utf8), to: testDir("long"))
         #expect(try proxy.curl("/v2/keys/long", ["-XPUT", "-d", "@" + testDir("long")]).succeeded)

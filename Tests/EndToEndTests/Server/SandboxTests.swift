@@ -4,7 +4,8 @@ import Testing
 /// The server as `etclite.service` runs it: as an unprivileged user, under the unit's system call filter.
 @Suite(
     "The sandbox of the systemd unit", .blocking,
-    .enabled(if: Program.isInstalled("systemd-analyze") && Program.python.has("ctypes"), "needs systemd-analyze and Python"))
+    .enabled(
+        if: Program.isInstalled("systemd-analyze") && Program.python.has("ctypes"), "needs systemd-analyze and Python"))
 struct SandboxTests {
     static let sandbox = [
         Program.python.path, Repository.endToEndTests + "/Clients/sandbox.py",
@@ -75,7 +76,9 @@ struct SandboxTests {
         try cluster.start()
         try #require(eventually { try cluster.leader().client().put("/key", Corruption.value).isSuccess })
         #expect(
-            try eventually(within: 60) { try Program.etcliteutl("get", testDir("archive"), "/key").text.contains("precious") })
+            try eventually(within: 60) {
+                try Program.etcliteutl("get", testDir("archive"), "/key").text.contains("precious")
+            })
         try cluster.stopAndExpectNoViolations()
     }
 

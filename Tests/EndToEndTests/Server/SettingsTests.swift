@@ -7,7 +7,8 @@ struct SettingsTests {
         "--no-such-flag", "--feature-gates=Other=true", "--max-learners=many", "--election-timeout=1",
         "--peer-trusted-ca-file=/missing",
         "--initial-cluster=other=http://127.0.0.1:1", "--auth-token=jwt,priv-key=/missing,sign-method=RS256",
-        "--auto-compaction-retention=soon", "--config-file=/missing", "--cipher-suites=NONE", "--archive-dir=/proc/archive",
+        "--auto-compaction-retention=soon", "--config-file=/missing", "--cipher-suites=NONE",
+        "--archive-dir=/proc/archive",
     ])
     func badSettingChangesNothingOnDisk(flag: String) throws {
         let testDir = try TestDirectory()
@@ -54,7 +55,8 @@ struct SettingsTests {
 
     @Test func catchUpEntriesSetWhatCompactionRetains() throws {
         let testDir = try TestDirectory()
-        let cluster = try LocalCluster(["a"], in: testDir, flags: ["--snapshot-count=10", "--snapshot-catchup-entries=5"])
+        let cluster = try LocalCluster(
+            ["a"], in: testDir, flags: ["--snapshot-count=10", "--snapshot-catchup-entries=5"])
         try cluster.start()
         for number in 1...40 { _ = try cluster.members[0].client().put("/k", "\(number)") }
         #expect(eventually { cluster.members[0].compactedIndex >= 20 })
@@ -65,21 +67,24 @@ struct SettingsTests {
         let first = try Server(testDir("a"), flags: ["--socket-reuse-port"])
         let second = try Server(spawning: testDir("b"), flags: ["--socket-reuse-port"], port: first.port)
         #expect(
-            eventually(within: Server.startSeconds) { second.log.contains("ready to serve client requests") }, "\(second.log)")
+            eventually(within: Server.startSeconds) { second.log.contains("ready to serve client requests") },
+            "\(second.log)")
         first.kill()
     }
 
     @Test func httpURLsTakeHTTPFromTheClientURLs() throws {
         let testDir = try TestDirectory()
         let port = try Ports.free()
-        let server = try Server(spawning: testDir("data"), flags: ["--listen-client-http-urls=http://127.0.0.1:\(port)"])
+        let server = try Server(
+            spawning: testDir("data"), flags: ["--listen-client-http-urls=http://127.0.0.1:\(port)"])
         try #require(eventually(within: Server.startSeconds) { server.log.contains("ready to serve client requests") })
         for path in ["/version", "/metrics", "/v2/keys"] {
             #expect(try HTTPClient(port: port).request("GET", path).status == 200)
             #expect(try server.client().request("GET", path).status == 404)
         }
         #expect(
-            try Run(Program.client, ["--endpoints=127.0.0.1:\(server.port)", "--command-timeout=30s", "put", "k", "v"]).succeeded)
+            try Run(Program.client, ["--endpoints=127.0.0.1:\(server.port)", "--command-timeout=30s", "put", "k", "v"])
+                .succeeded)
     }
 
     @Test func v2DeprecationRejectsOrHidesV2Keys() throws {
@@ -88,7 +93,8 @@ struct SettingsTests {
         _ = try server.client().put("/k", "v")
         _ = try server.stop()
         try server.respawn(moreFlags: ["--v2-deprecation=write-only"])
-        #expect(server.child.wait(seconds: Server.startSeconds) != nil && server.log.contains("disallowed custom content"))
+        #expect(
+            server.child.wait(seconds: Server.startSeconds) != nil && server.log.contains("disallowed custom content"))
         try server.respawn(moreFlags: ["--v2-deprecation=write-only-drop-data"])
         try #require(eventually(within: Server.startSeconds) { server.log.contains("ready to serve client requests") })
         #expect(try server.client().get("/k").status == 404)

@@ -12,7 +12,9 @@ struct StartupTests {
         return server.messages.last ?? ""
     }
 
-    @Test("Start-up and restart log the lines that scripts wait for, in etcd's order, and SIGTERM causes a clean shutdown")
+    @Test(
+        "Start-up and restart log the lines that scripts wait for, in etcd's order, and SIGTERM causes a clean shutdown"
+    )
     func startupLogMatchesEtcdOrderAndSignalsStopCleanly() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: ["--name", "default"])
@@ -21,11 +23,14 @@ struct StartupTests {
             "embed: listening for peers on 127.0.0.1:", "etcdserver: starting member", "became leader at term",
             "elected leader", "enabled capabilities for version 3.7",
             "etcdserver: published {Name:default ClientURLs:[http://127.0.0.1:\(server.port)]} to cluster",
-            "embed: ready to serve client requests", "embed: serving insecure client requests on 127.0.0.1:\(server.port)",
+            "embed: ready to serve client requests",
+            "embed: serving insecure client requests on 127.0.0.1:\(server.port)",
         ]
         expect(server, logged: first)
         // The initial membership is applied concurrently with the election, so its order is checked separately.
-        expect(server, logged: ["etcdserver: starting member", "etcdserver/membership: added member", "enabled capabilities"])
+        expect(
+            server,
+            logged: ["etcdserver: starting member", "etcdserver/membership: added member", "enabled capabilities"])
         #expect(try server.client().put("/a", "1").isSuccess)
         #expect(try server.stop() == .signal(SIGTERM))
         expect(server, logged: ["received terminated signal, shutting down...", "closing etcd server"])
@@ -52,7 +57,8 @@ struct StartupTests {
         #expect(check.succeeded && !check.text.contains("not in the state database"), "\(check.text)")
     }
 
-    /// Expects the messages in this order. A separate thread writes the log, so lines may appear slightly after their events.
+    /// Expects the messages in this order. A separate thread writes the log, so lines may appear slightly after their
+    /// events.
     private func expect(_ server: Server, logged expected: [String]) {
         func missing() -> String? {
             var rest = server.messages[...]
@@ -117,7 +123,9 @@ struct StartupTests {
         }
         try Files.write([1], to: testDir("etcd/member/wal/0.wal"))
         let message = try startupError(testDir("etcd"))
-        #expect(message.contains("holds files of etcd (member/wal, member/snap)") && message.contains("--data-dir"), "\(message)")
+        #expect(
+            message.contains("holds files of etcd (member/wal, member/snap)") && message.contains("--data-dir"),
+            "\(message)")
         #expect(Files.names(testDir("etcd/member")) == ["snap", "wal"])
     }
 
@@ -142,7 +150,8 @@ struct StartupTests {
         #expect(message.contains(testDir("ro")) && message.contains("permission denied"), "\(message)")
     }
 
-    @Test("A file with a newer schema is rejected, with its name and migration number", arguments: ["log.db", "tree.db"])
+    @Test(
+        "A file with a newer schema is rejected, with its name and migration number", arguments: ["log.db", "tree.db"])
     func newerSchemaIsRejected(file: String) throws {
         let testDir = try TestDirectory()
         let (directory, ledger) = try Sample.short().copy(to: testDir("data"))
@@ -173,7 +182,9 @@ struct StartupTests {
         #expect(message.contains("log.db") && message.contains("restore a backup"), "\(message)")
     }
 
-    @Test("A new data directory is accessible only to its owner, and an existing one keeps its permissions with a warning")
+    @Test(
+        "A new data directory is accessible only to its owner, and an existing one keeps its permissions with a warning"
+    )
     func newDirectoryIsPrivateAndExistingModeIsKept() throws {
         func mode(_ path: String) throws -> Int? {
             try FileManager.default.attributesOfItem(atPath: path)[.posixPermissions] as? Int
@@ -189,7 +200,8 @@ struct StartupTests {
         #expect(
             eventually {
                 server.log.contains(
-                    "check file permission: directory \"\(server.directory)\" exist, but the permission is \"drwxr-x---\"")
+                    "check file permission: directory \"\(server.directory)\" exist, but the permission is \"drwxr-x---\""
+                )
             })
     }
 }

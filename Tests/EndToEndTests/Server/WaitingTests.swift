@@ -33,7 +33,8 @@ struct WaitingTests {
     }
 
     @Test(arguments: [
-        ("/v3/maintenance/hash", "{}", 100), ("/v3/kv/put", #"{"key":"YQ=="}"#, 100), ("/v3/maintenance/snapshot", "{}", 12),
+        ("/v3/maintenance/hash", "{}", 100), ("/v3/kv/put", #"{"key":"YQ=="}"#, 100),
+        ("/v3/maintenance/snapshot", "{}", 12),
         ("/etclite/inspect/v3/usage", "{}", 60), ("/v3/maintenance/defragment", "{}", 40),
     ])
     func everyRequestSucceeds(path: String, body: String, count: Int) throws {

@@ -23,7 +23,8 @@ final class SecureClient: Sendable {
         settings.trustedCAFile = member.certificates + "/ca.pem"
         settings.certificateFile = member.certificates + "/member.pem"
         settings.keyFile = member.certificates + "/member-key.pem"
-        let http = HTTPTransport.HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next(), tls: try TLSPolicy(settings))
+        let http = HTTPTransport.HTTPClient(
+            eventLoop: MultiThreadedEventLoopGroup.singleton.next(), tls: try TLSPolicy(settings))
         grpc = GRPCClient(http: http, maxMessageBytes: 64 << 20)
         url = try HTTPURL(parsing: member.url)
     }
@@ -36,10 +37,12 @@ final class SecureClient: Sendable {
     }
 
     func list() async throws -> Etcdserverpb_RangeResponse {
-        try await call("KV/Range", Etcdserverpb_RangeRequest.with {
-            $0.key = Self.prefix
-            $0.rangeEnd = Self.prefixEnd
-         })
+        try await call(
+            "KV/Range",
+            Etcdserverpb_RangeRequest.with {
+                $0.key = Self.prefix
+                $0.rangeEnd = Self.prefixEnd
+            })
     }
 
     /// Watches all keys until `consume` returns false, and then drops the connection.
@@ -49,7 +52,7 @@ final class SecureClient: Sendable {
                 $0.key = Self.prefix
                 $0.rangeEnd = Self.prefixEnd
                 $0.startRevision = revision
-             }
+            }
         }
         try await grpc.call(
             url.with(target: "/etcdserverpb.Watch/Watch"), metadata: try await credentials(),
@@ -57,7 +60,8 @@ final class SecureClient: Sendable {
         ) { try consume(Etcdserverpb_WatchResponse(serializedBytes: $0)) }
     }
 
-    /// Sends a v2 request for a key below the prefix on a new connection, and returns the body of a successful response.
+    /// Sends a v2 request for a key below the prefix on a new connection, and returns the body of a successful
+    /// response.
     @discardableResult
     func v2(_ method: String, _ key: String, timeout: Duration = .seconds(20)) async throws -> String {
         let basic = "Basic " + Data("\(Self.user):\(Self.user)".utf8).base64EncodedString()
@@ -75,7 +79,7 @@ final class SecureClient: Sendable {
         let request = Etcdserverpb_AuthenticateRequest.with {
             $0.name = Self.user
             $0.password = Self.user
-         }
+        }
         let response: Etcdserverpb_AuthenticateResponse = try await unary("Auth/Authenticate", request, [:])
         token.withLock { $0 = response.token }
         return ["token": response.token]

@@ -2,9 +2,12 @@ import Foundation
 import TestCertificates
 import TestSupport
 
-/// Three members as in production: with mutual TLS on both ports, authentication, automatic compaction and a pruned archive.
+/// Three members as in production: with mutual TLS on both ports, authentication, automatic compaction and a pruned
+/// archive.
 final class SecureCluster {
-    enum Fault: CaseIterable { case kill, killTwo, outage, restart, pause, cutInbound, stallInbound, cutAll, administration }
+    enum Fault: CaseIterable {
+        case kill, killTwo, outage, restart, pause, cutInbound, stallInbound, cutAll, administration
+    }
 
     private(set) var members: [EncryptedMember] = []
     let archive: String
@@ -24,10 +27,12 @@ final class SecureCluster {
         for member in members {
             member.initialCluster = members.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
             member.flags += [
-                "--archive-dir=\(archive)", "--archive-interval=\(max(1, retention / 15))s", "--archive-retention=\(retention)s",
+                "--archive-dir=\(archive)", "--archive-interval=\(max(1, retention / 15))s",
+                "--archive-retention=\(retention)s",
                 "--history-retention=\(retention)s", "--auth-token-ttl=\(retention)",
                 "--bcrypt-cost=4", "--io-threads=2",
-                // As in etcd, a restarted leader does not compact for one retention, so a long one would make the size erratic.
+                // As in etcd, a restarted leader does not compact for one retention, so a long one would make the size
+                // erratic.
                 "--auto-compaction-retention=20s",
                 // An outage then ends with a snapshot.
                 "--snapshot-count=1000", "--snapshot-catchup-entries=100",
@@ -84,7 +89,8 @@ final class SecureCluster {
         let user = SecureClient.user
         let common = ["user add root:root", "user add \(user):\(user)", "role add app"]
         let v3 = [
-            "user grant-role root root", "role grant-permission app readwrite /app/ --prefix", "user grant-role \(user) app",
+            "user grant-role root root", "role grant-permission app readwrite /app/ --prefix",
+            "user grant-role \(user) app",
         ]
         let v2 = ["role grant app --path /app/* --readwrite", "user grant \(user) --roles app"]
         for command in common + v3 + ["auth enable"] { try control(command) }
@@ -95,7 +101,8 @@ final class SecureCluster {
         let names = api == 2 ? ["--ca-file", "--cert-file", "--key-file"] : ["--cacert", "--cert", "--key"]
         let tls = zip(names, ["ca", "member", "member-key"]).map { "\($0)=\(survivor.certificates)/\($1).pem" }
         let options =
-            api == 2 ? ["--no-sync", "--timeout=50s", "--total-timeout=50s"] : ["--dial-timeout=50s", "--command-timeout=50s"]
+            api == 2
+            ? ["--no-sync", "--timeout=50s", "--total-timeout=50s"] : ["--dial-timeout=50s", "--command-timeout=50s"]
         let run = try Run(
             Program.client, ["--endpoints", survivor.url] + tls + options + command.components(separatedBy: " "),
             environment: ["ETCDCTL_API": "\(api)"])

@@ -3,8 +3,8 @@ import Foundation
 import SwiftProtobuf
 import Synchronization
 
-/// Clients of every member that write, watch, use leases and reconnect at a constant rate. They check what they see as they go,
-/// and keep no history.
+/// Clients of every member that write, watch, use leases and reconnect at a constant rate. They check what they see as
+/// they go, and keep no history.
 final class SteadyLoad: Sendable {
     enum Kind: CaseIterable { case writes, events, leases, visits }
 
@@ -57,7 +57,9 @@ final class SteadyLoad: Sendable {
     /// Describes the clients that have had no success since `moment`, given in `monotonicSeconds`.
     func stalled(since moment: Double) -> [String] {
         let (successes, errors) = state.withLock { ($0.lastSuccess, $0.lastError) }
-        return successes.filter { $0.value < moment }.keys.map { "\($0.kind) on \($0.member): \(errors[$0] ?? "no error")" }
+        return successes.filter { $0.value < moment }.keys.map {
+            "\($0.kind) on \($0.member): \(errors[$0] ?? "no error")"
+        }
     }
 
     func cancel() { for task in state.withLock({ $0.tasks }) { task.cancel() } }
@@ -114,19 +116,28 @@ final class SteadyLoad: Sendable {
         let known = state.withLock { $0.versions[key] } ?? Version()
         let value = Data(String(repeating: UUID().uuidString, count: 1 + step % 61).utf8)
         var request = Etcdserverpb_TxnRequest()
-        request.compare = [.with {
-            $0.key = key
-            $0.version = known.number
-         }]
-        request.success = [.with { $0.requestPut = .with {
-            $0.key = key
-            $0.value = value
-         } }]
+        request.compare = [
+            .with {
+                $0.key = key
+                $0.version = known.number
+            }
+        ]
+        request.success = [
+            .with {
+                $0.requestPut = .with {
+                    $0.key = key
+                    $0.value = value
+                }
+            }
+        ]
         request.failure = [.with { $0.requestRange.key = key }]
         state.withLock { $0.versions[key] = Version(number: known.number, isInDoubt: true) }
         let response: Etcdserverpb_TxnResponse = try await client.call("KV/Txn", request)
-        let found = response.succeeded ? known.number + 1 : response.responses.first?.responseRange.kvs.first?.version ?? 0
-        if !response.succeeded, !known.allows(found) { report("\(name) has version \(found) after \(known.number) writes") }
+        let found =
+            response.succeeded ? known.number + 1 : response.responses.first?.responseRange.kvs.first?.version ?? 0
+        if !response.succeeded, !known.allows(found) {
+            report("\(name) has version \(found) after \(known.number) writes")
+        }
         state.withLock { $0.versions[key] = Version(number: found) }
         succeed(worker)
     }
@@ -157,10 +168,11 @@ final class SteadyLoad: Sendable {
         let lease: Etcdserverpb_LeaseGrantResponse = try await client.call(
             "Lease/LeaseGrant", Etcdserverpb_LeaseGrantRequest.with { $0.ttl = 5 })
         let _: Etcdserverpb_PutResponse = try await client.call(
-            "KV/Put", Etcdserverpb_PutRequest.with {
+            "KV/Put",
+            Etcdserverpb_PutRequest.with {
                 $0.key = key
                 $0.lease = lease.id
-             })
+            })
         let _: Etcdserverpb_LeaseKeepAliveResponse = try await client.call(
             "Lease/LeaseKeepAlive", Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = lease.id })
         if step % 2 == 0 {

@@ -20,7 +20,9 @@ struct SteadyStateTests {
             defer { load.cancel() }
             let resources = try injectFaults(cluster, load)
             for series in resources {
-                report("\(series.name) by thirds: " + series.levels.map { String(format: "%.1f", $0) }.joined(separator: ", "))
+                report(
+                    "\(series.name) by thirds: "
+                        + series.levels.map { String(format: "%.1f", $0) }.joined(separator: ", "))
             }
             await load.stop()
             try await requireEqualRestore(cluster, load)
@@ -28,7 +30,9 @@ struct SteadyStateTests {
             let growing = resources.filter { !$0.levelsOff }.map(\.name)
             guard growing.isEmpty else { throw Failure("\(growing) did not level off") }
         } catch {
-            if rename(testDir.path, testDir.path + "-failed") == 0 { report("the logs and data are in \(testDir.path)-failed") }
+            if rename(testDir.path, testDir.path + "-failed") == 0 {
+                report("the logs and data are in \(testDir.path)-failed")
+            }
             throw error
         }
     }
@@ -65,7 +69,8 @@ struct SteadyStateTests {
                 for (index, value) in try sample(cluster).enumerated() { series[index].samples.append(value) }
             }
             try requireService(cluster, load, after: "a calm period")
-            let latest = series.map { "\($0.name) " + String(format: "%.4g", $0.samples.last ?? 0) }.joined(separator: ", ")
+            let latest = series.map { "\($0.name) " + String(format: "%.4g", $0.samples.last ?? 0) }.joined(
+                separator: ", ")
             report("\(Int(monotonicSeconds - start)) s, \(fault) | \(latest) | \(load.summary)")
         }
         return series
@@ -78,8 +83,8 @@ struct SteadyStateTests {
         return [Double(try process.bytes(of: .anonymous)) / 0x1p20] + counts + disks
     }
 
-    /// SQLite keeps the descriptors of closed connections for reuse, so those of `tree.db` step up to the size of the read pools
-    /// at the first burst of reads, whenever that comes. Only those beyond that size count.
+    /// SQLite keeps the descriptors of closed connections for reuse, so those of `tree.db` step up to the size of the
+    /// read pools at the first burst of reads, whenever that comes. Only those beyond that size count.
     private func descriptors(of process: Child) -> Int {
         let directory = "/proc/\(process.pid)/fd/"
         let files = Files.names(directory).compactMap {
@@ -128,7 +133,8 @@ struct SteadyStateTests {
         try restored.start()
         let found = try await SecureClient(restored).list()
         guard found.kvs == expected.kvs, found.header.revision == expected.header.revision else {
-            throw Failure("the restored keys differ, at revision \(found.header.revision) of \(expected.header.revision)")
+            throw Failure(
+                "the restored keys differ, at revision \(found.header.revision) of \(expected.header.revision)")
         }
     }
 

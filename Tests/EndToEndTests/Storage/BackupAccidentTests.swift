@@ -21,7 +21,8 @@ struct BackupAccidentTests {
     @Test func shellCannotWriteToBackupsOrHistoryFiles() throws {
         try Program.skipUnlessInstalled("sqlite3")
         let server = try startWithKeys()
-        try #require(try Program.etcliteutl("backup", "--endpoints", "127.0.0.1:\(server.port)", testDir("hot.db")).succeeded)
+        try #require(
+            try Program.etcliteutl("backup", "--endpoints", "127.0.0.1:\(server.port)", testDir("hot.db")).succeeded)
         // These are the bytes that etcd's `etcdctl` saves.
         try Files.write(try server.client().request("GET", "/etclite/backup").body, to: testDir("download.db"))
         let written = HistoryFiles(of: server)
@@ -33,11 +34,14 @@ struct BackupAccidentTests {
         try server.stop()
         // The history of a restored member begins with a base snapshot.
         try #require(try Program.etcliteutl("restore", testDir("cold.db"), "--data-dir", testDir("restored")).succeeded)
-        let restored = try Server(testDir("restored"), flags: ["--archive-dir", testDir("archive"), "--archive-interval", "1s"])
+        let restored = try Server(
+            testDir("restored"), flags: ["--archive-dir", testDir("archive"), "--archive-interval", "1s"])
         try restored.client().awaitArchived()
         try restored.stop()
         let history = HistoryFiles(of: restored)
-        let recorded = try [#require(history.closed.first), #require(history.bases.first)].map { history.path + "/" + $0 }
+        let recorded = try [#require(history.closed.first), #require(history.bases.first)].map {
+            history.path + "/" + $0
+        }
         for file in ["hot.db", "cold.db", "download.db"].map({ testDir($0) }) + recorded {
             let before = try Files.read(file)
             for statement in ["ANALYZE", "VACUUM", "PRAGMA journal_mode=WAL"] {
@@ -76,10 +80,12 @@ struct BackupAccidentTests {
             let run = try Program.etcliteutl("salvage", file, "--into", new)
             #expect(run.succeeded == (accident.problem == nil), "\(accident.sql): \(run.text)")
             #expect(
-                run.text.contains(accident.problem ?? "nothing was lost") && run.text.contains("read unverified"), "\(run.text)")
+                run.text.contains(accident.problem ?? "nothing was lost") && run.text.contains("read unverified"),
+                "\(run.text)")
             #expect(try keyCount(in: new) == "5\n")
         }
-        #expect(try Program.etcliteutl("restore", testDir("0.db"), "--data-dir", testDir("no")).text.contains("salvage"))
+        #expect(
+            try Program.etcliteutl("restore", testDir("0.db"), "--data-dir", testDir("no")).text.contains("salvage"))
     }
 
     @Test func fullTargetDiskIsNamedAndLeftEmpty() throws {
@@ -107,7 +113,8 @@ struct BackupAccidentTests {
         let history = HistoryFiles(of: server)
         let segment = try #require(history.closed.first)
         mkdir(testDir("archive"), 0o700)
-        try #require(try Run("zstd", [history.path + "/" + segment, "-o", testDir("archive/\(segment).zst")]).succeeded)
+        try #require(
+            try Run("zstd", [history.path + "/" + segment, "-o", testDir("archive/\(segment).zst")]).succeeded)
         let run = try Program.etcliteutl("verify", testDir("archive"), "--scratch-dir", disk.path)
         #expect(run.termination == .exit(2) && run.text.contains("another place with --scratch-dir"), "\(run.text)")
     }
@@ -122,7 +129,8 @@ struct BackupAccidentTests {
         let run = try Run(
             "setpriv",
             [
-                "--bounding-set=-dac_override,-dac_read_search", Program.client, "--endpoints", "127.0.0.1:\(server.port)",
+                "--bounding-set=-dac_override,-dac_read_search", Program.client, "--endpoints",
+                "127.0.0.1:\(server.port)",
                 "snapshot", "save", testDir("drop/today.db"),
             ], environment: ["ETCDCTL_API": "3"])
         #expect(run.succeeded && Files.names(testDir("drop")) == ["today.db"], "\(run.text)")
@@ -138,11 +146,13 @@ struct BackupAccidentTests {
         for (number, url) in spellings.enumerated() {
             for command in [["restore"], ["snapshot", "restore"]] {
                 let flags = [
-                    "--data-dir", testDir("\(command[0])\(number)"), "--name", "a", "--initial-advertise-peer-urls", url,
+                    "--data-dir", testDir("\(command[0])\(number)"), "--name", "a", "--initial-advertise-peer-urls",
+                    url,
                     "--initial-cluster", "a=http://127.0.0.1:2380,b=http://127.0.0.2:2380",
                 ]
                 let run = try Run(Program.offlineTool, command + [testDir("backup.db")] + flags)
-                clusters.insert(String(try #require(run.text.firstMatch(of: /(?:cluster: +|to cluster )(\w+)/), "\(run.text)").1))
+                clusters.insert(
+                    String(try #require(run.text.firstMatch(of: /(?:cluster: +|to cluster )(\w+)/), "\(run.text)").1))
             }
         }
         #expect(clusters.count == 1)
@@ -152,7 +162,8 @@ struct BackupAccidentTests {
         let cluster = try LocalCluster(["a", "b"], in: testDir)
         try cluster.start()
         let member = cluster.members[0]
-        try #require(try Program.etcliteutl("backup", "--endpoints", "127.0.0.1:\(member.port)", testDir("backup.db")).succeeded)
+        try #require(
+            try Program.etcliteutl("backup", "--endpoints", "127.0.0.1:\(member.port)", testDir("backup.db")).succeeded)
         for member in cluster.members { member.kill() }
         #expect(!member.log.contains("only member"))
         Files.remove(member.directory)

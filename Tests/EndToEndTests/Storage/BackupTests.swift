@@ -55,7 +55,8 @@ struct BackupTests {
             #expect(response.index > before.highestIndex)
             #expect(response.headers["x-etcd-cluster-id"] != cluster)
             #expect(
-                try restored.client().request("GET", "/v2/members").text != server.client().request("GET", "/v2/members").text)
+                try restored.client().request("GET", "/v2/members").text
+                    != server.client().request("GET", "/v2/members").text)
             // A watcher of the old cluster gets error 401, "event index cleared".
             let cleared = try restored.client().request(
                 "GET", "/v2/keys/?wait=true&recursive=true&waitIndex=\(before.highestIndex)")
@@ -67,7 +68,8 @@ struct BackupTests {
         if Program.isInstalled("sqlite3") {
             let shell = try Program.sqlite3(
                 testDir("hot1"),
-                "select keys_index >= \(before.highestIndex), length(state_hash) from backup; select count(*) > 0 from v2_keys")
+                "select keys_index >= \(before.highestIndex), length(state_hash) from backup; select count(*) > 0 from v2_keys"
+            )
             #expect(shell.text == "1|32\n1\n", "\(shell.text)")
         }
     }
@@ -89,7 +91,8 @@ struct BackupTests {
     }
 
     @Test(
-        "A backup of a killed server's directory includes entries that were only in its log, and leaves the directory unchanged")
+        "A backup of a killed server's directory includes entries that were only in its log, and leaves the directory unchanged"
+    )
     func coldBackupIncludesUnappliedEntriesAndLeavesSourceUnchanged() throws {
         let testDir = try TestDirectory()
         let (directory, ledger) = try Sample.short().copy(to: testDir("data"))
@@ -97,13 +100,16 @@ struct BackupTests {
         #expect(try Program.etcliteutl("backup", directory, testDir("cold")).succeeded)
         #expect(try Sample.fingerprint(directory) == before)
         #expect(
-            try Program.etcliteutl("restore", testDir("cold"), "--data-dir", testDir("new"), "--bump-revision", "1000").succeeded)
+            try Program.etcliteutl("restore", testDir("cold"), "--data-dir", testDir("new"), "--bump-revision", "1000")
+                .succeeded)
         let server = try Server(testDir("new"))
         try ledger.expectNoViolations(on: server)
         #expect(try server.client().put("/new", "1").index > ledger.highestIndex + 1000)
     }
 
-    @Test("etclitectl backup creates a single-member directory with new IDs from a running member, a killed member, or over HTTP")
+    @Test(
+        "etclitectl backup creates a single-member directory with new IDs from a running member, a killed member, or over HTTP"
+    )
     func ctlBackupCreatesSingleMemberDirectoryWithNewIDs() throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
@@ -122,7 +128,10 @@ struct BackupTests {
         let (before, index) = try one.files()
         let http = try Run(
             Program.client,
-            ["--endpoints", "http://127.0.0.1:\(one.port)", "backup", "--backup-dir", testDir("new/over/http"), "--with-v3"])
+            [
+                "--endpoints", "http://127.0.0.1:\(one.port)", "backup", "--backup-dir", testDir("new/over/http"),
+                "--with-v3",
+            ])
         #expect(http.succeeded, "\(http.text)")
         let ids = try one.client().request("GET", "/v2/members").text
         let clusterID = try one.client().get("/").headers["x-etcd-cluster-id"]
@@ -139,7 +148,9 @@ struct BackupTests {
             let text = try server.client().request("GET", "/v2/members").text
             let id = try #require(text.firstMatch(of: /"id":"([0-9a-f]+)"/)).1
             #expect(!ids.contains(id) && text.components(separatedBy: "\"id\"").count == 2, "\(text)")
-            #expect(text.contains("\"peerURLs\":[\"http://localhost:2380\"]") && text.contains("\"name\":\"default\""), "\(text)")
+            #expect(
+                text.contains("\"peerURLs\":[\"http://localhost:2380\"]") && text.contains("\"name\":\"default\""),
+                "\(text)")
             #expect(try server.client().get("/").headers["x-etcd-cluster-id"] != clusterID)
             if name != "hot" {
                 let after = try server.files()
@@ -151,7 +162,8 @@ struct BackupTests {
         }
         let again = try Run(Program.client, ["backup", "--data-dir", one.directory, "--backup-dir", testDir("cold")])
         #expect(again.termination == .exit(1) && again.text.contains("is not empty"), "\(again.text)")
-        let nothing = try Run(Program.client, ["backup", "--data-dir", testDir("nowhere"), "--backup-dir", testDir("no")])
+        let nothing = try Run(
+            Program.client, ["backup", "--data-dir", testDir("nowhere"), "--backup-dir", testDir("no")])
         #expect(nothing.termination == .exit(1) && nothing.text.contains("nowhere"), "\(nothing.text)")
         #expect(!Files.exists(testDir("no")))
     }
@@ -172,17 +184,21 @@ struct BackupTests {
             try ctl(
                 "snapshot", "restore", testDir("backup.db"), "--name", member.name, "--initial-cluster",
                 cluster.joined(separator: ","),
-                "--initial-advertise-peer-urls", member.peerURL, "--data-dir", member.directory, "--bump-revision", "1000",
+                "--initial-advertise-peer-urls", member.peerURL, "--data-dir", member.directory, "--bump-revision",
+                "1000",
                 "--mark-compacted")
         }
         for (cluster, expectedError) in [
-            (Array(all.dropFirst()), "couldn't find local name"), (all + ["d=10.0.0.1:2380"], "error setting up initial cluster"),
+            (Array(all.dropFirst()), "couldn't find local name"),
+            (all + ["d=10.0.0.1:2380"], "error setting up initial cluster"),
             (all + ["d=http://10.0.0.1"], "does not have the form"),
             (all + ["d=\(new.members[0].peerURL)"], "has duplicate url"),
             (["a=http://10.0.0.1:2380"], "--initial-advertise-peer-urls"),
         ] {
             let run = try restore(new.members[0], cluster)
-            #expect(!run.succeeded && run.text.contains(expectedError) && !Files.exists(new.members[0].directory), "\(run.text)")
+            #expect(
+                !run.succeeded && run.text.contains(expectedError) && !Files.exists(new.members[0].directory),
+                "\(run.text)")
         }
         for member in new.members {
             let run = try restore(member, member.name == "b" ? all.reversed() : all)
@@ -192,7 +208,8 @@ struct BackupTests {
         #expect(try V3JSONClient(port: new.ports[1]).put("/new", "1") != nil)
         for port in new.ports {
             let found = try V3JSONClient(port: port).range("/")
-            #expect(found.states.count == 21 && found.states.first { $0.key == "/new" }?.created ?? 0 > 1000, "\(found)")
+            #expect(
+                found.states.count == 21 && found.states.first { $0.key == "/new" }?.created ?? 0 > 1000, "\(found)")
         }
         for member in new.members { try member.stop() }
         #expect(try Set(new.members.map { try $0.stateHash() }).count == 1)
@@ -204,7 +221,9 @@ struct BackupTests {
         let server = try Server(testDir("data"))
         let url = "http://127.0.0.1:\(server.port)"
         func ctl(_ words: [String], _ environment: [String: String] = [:]) throws -> Run {
-            try Run(Program.client, ["--endpoints", url] + words, environment: environment.merging(["ETCDCTL_API": "2"]) { $1 })
+            try Run(
+                Program.client, ["--endpoints", url] + words,
+                environment: environment.merging(["ETCDCTL_API": "2"]) { $1 })
         }
         for words in [["user", "add", "root:secret"], ["user", "add", "alice:pw"], ["auth", "enable"]] {
             #expect(try ctl(words).succeeded)
@@ -223,7 +242,8 @@ struct BackupTests {
         let restored = try Server(testDir("two"))
         #expect(
             try Run(
-                Program.client, ["--endpoints", "http://127.0.0.1:\(restored.port)", "-u", "root:secret", "user", "list"],
+                Program.client,
+                ["--endpoints", "http://127.0.0.1:\(restored.port)", "-u", "root:secret", "user", "list"],
                 environment: ["ETCDCTL_API": "2"]
             )
             .text == "alice\nroot\n")
@@ -261,7 +281,9 @@ struct BackupTests {
     )
     func stalledDownloadIsAbortedAndWritesContinue() throws {
         let testDir = try TestDirectory()
-        let limits = ["TRANSFER_GROWTH", "READER_WARNING", "TREE_CHECKPOINT"].map { ("ETCLITE_\($0)_BYTES", "\(4 << 20)") }
+        let limits = ["TRANSFER_GROWTH", "READER_WARNING", "TREE_CHECKPOINT"].map {
+            ("ETCLITE_\($0)_BYTES", "\(4 << 20)")
+        }
         // With so low a limit, the short reads of a base snapshot or a scrub would cause the warning too.
         let flags = ["--v2-max-events=1", "--history-retention=0", "--scrub-interval=0"]
         let server = try Server(testDir("data"), flags: flags, environment: Dictionary(uniqueKeysWithValues: limits))
@@ -276,7 +298,9 @@ struct BackupTests {
         // New values reuse the pages of the old ones, once those have left the event history.
         for number in 0..<100 {
             // The server disconnects a client that reads nothing for a minute, and then never logs the abort.
-            while Double(received) < (monotonicSeconds - start) * 64_000, let bytes = try? socket.receive(), !bytes.isEmpty {
+            while Double(received) < (monotonicSeconds - start) * 64_000, let bytes = try? socket.receive(),
+                !bytes.isEmpty
+            {
                 received += bytes.count
             }
             #expect(try client.putWithoutEcho("/large/\(number % 20)", value).isSuccess)

@@ -5,7 +5,9 @@ import Testing
 /// Log compaction and checkpoints keep file sizes bounded under continuous load, with external readers present.
 @Suite("Bounded files", .blocking, .enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"))
 struct BoundedFileSizeTests {
-    @Test("The log and the WAL files stay bounded while shells read continuously, and the server restarts from the compacted log")
+    @Test(
+        "The log and the WAL files stay bounded while shells read continuously, and the server restarts from the compacted log"
+    )
     func filesStayBoundedUnderLoadWithReaders() throws {
         let testDir = try TestDirectory()
         let (directory, ledger) = try Sample.long().copy(to: testDir("data"))
@@ -23,7 +25,8 @@ struct BoundedFileSizeTests {
             // Each shell holds a read transaction for a while.
             for (file, table) in [(log, "log"), (tree, "nodes")] {
                 let run = try Program.sqlite3(
-                    file, "begin; select count(*) from \(table); select count(*) from \(table), (select 1 union select 2); commit"
+                    file,
+                    "begin; select count(*) from \(table); select count(*) from \(table), (select 1 union select 2); commit"
                 )
                 #expect(run.succeeded, "\(run.text)")
                 reads += 1
@@ -34,7 +37,8 @@ struct BoundedFileSizeTests {
         #expect(ledger.rejections.isEmpty)
         let written = Int(ledger.highestIndex) - Int(start)
         #expect(written > 1500, "too few writes for a meaningful result: \(written)")
-        let rows = try Program.sqlite3(log, "select count(*) from log").text.trimmingCharacters(in: .whitespacesAndNewlines)
+        let rows = try Program.sqlite3(log, "select count(*) from log").text.trimmingCharacters(
+            in: .whitespacesAndNewlines)
         #expect((Int(rows) ?? .max) <= LogRetention.entries + 500 + written, "\(rows) rows")
         #expect(
             try eventually(within: 20) {
@@ -45,7 +49,9 @@ struct BoundedFileSizeTests {
         // The WAL is preallocated to 16 MB. Readers can make it grow until the server starts waiting for them.
         #expect(largest.log < 80 << 20, "log.db-wal reached \(largest.log) bytes")
         #expect(largest.tree < 96 << 20, "tree.db-wal reached \(largest.tree) bytes")
-        print("bounded files: \(written) writes, \(reads) reads by shells, WALs up to \(largest.log) and \(largest.tree) bytes")
+        print(
+            "bounded files: \(written) writes, \(reads) reads by shells, WALs up to \(largest.log) and \(largest.tree) bytes"
+        )
 
         server.kill()
         let check = try Program.etcliteutl("check", directory)

@@ -10,7 +10,8 @@ struct DefaultQuotaTests {
     /// Puts a new key with a value that does not compress.
     private func put(through port: UInt16) throws -> Bool {
         let random = try #require(FileHandle(forReadingAtPath: "/dev/urandom"))
-        return try GRPCWriter(port: port).put("/fill/" + UUID().uuidString, random.readData(ofLength: Self.valueBytes)) != nil
+        return try GRPCWriter(port: port).put("/fill/" + UUID().uuidString, random.readData(ofLength: Self.valueBytes))
+            != nil
     }
 
     private func hasAlarm(_ port: UInt16) throws -> Bool {
@@ -58,8 +59,11 @@ struct DefaultQuotaTests {
         try #require(number * valueBytes > 4 << 20)
         try #require(try client.request("DELETE", "/v2/keys/jobs?recursive=true").isSuccess)
         let tree = server.directory + "/member/tree.db"
-        try #require(try eventually { try Program.sqlite3(tree, "SELECT count(*) FROM nodes").text == "0\n" }, "\(server.log)")
-        for key in 0..<20 { try #require(try eventually { try client.putWithoutEcho("/after/\(key)", value).isSuccess }) }
+        try #require(
+            try eventually { try Program.sqlite3(tree, "SELECT count(*) FROM nodes").text == "0\n" }, "\(server.log)")
+        for key in 0..<20 {
+            try #require(try eventually { try client.putWithoutEcho("/after/\(key)", value).isSuccess })
+        }
     }
 
     @Test func memberReturnsBySnapshotAndGainsNoExemption() throws {
@@ -169,7 +173,8 @@ struct DefaultQuotaTests {
         let disk = try FreezableDisk(testDir("disk"))
         var volume = statvfs()
         statvfs(disk.path, &volume)
-        try #require(try Run("fallocate", ["-l", "\(volume.f_bavail * volume.f_frsize)", disk.path + "/filler"]).succeeded)
+        try #require(
+            try Run("fallocate", ["-l", "\(volume.f_bavail * volume.f_frsize)", disk.path + "/filler"]).succeeded)
         let server = try Server(disk.path + "/data")
         #expect(try eventually { try quota(server.port) > 16 << 20 })
         #expect(try put(through: server.port))

@@ -32,7 +32,8 @@ struct DiskTests {
             #expect(try server.client().request("GET", "/version").status == 200)
             let health = try server.client().request("GET", "/health")
             #expect(
-                health.status == 503 && health.text == "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n", "\(health.text)")
+                health.status == 503 && health.text == "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n",
+                "\(health.text)")
             #expect(try server.client().request("GET", "/health?exclude=NOSPACE").status == 200)
             try load.stop()
 
@@ -42,7 +43,8 @@ struct DiskTests {
             try ledger.expectNoViolations(on: server)
         }
         #expect(
-            ledger.rejections.keys.allSatisfy { $0.contains("no space left on the disk of this member") }, "\(ledger.rejections)")
+            ledger.rejections.keys.allSatisfy { $0.contains("no space left on the disk of this member") },
+            "\(ledger.rejections)")
         #expect(server.child.termination == nil && server.child.pid == pid)
         #expect(eventually { server.log.contains("no space left on the device: writes are rejected") })
 
@@ -91,7 +93,9 @@ struct DiskTests {
         try backup.send(Array("GET /etclite/backup HTTP/1.1\r\nHost: x\r\n\r\n".utf8))
         var received = try backup.receive().count
         try #require(
-            try eventually(within: 60) { try client.putWithoutEcho("/large/0", value).isSuccess && !savedPages().isEmpty })
+            try eventually(within: 60) {
+                try client.putWithoutEcho("/large/0", value).isSuccess && !savedPages().isEmpty
+            })
         var acknowledged = 0
         try disk.whileFull("filler") {
             let isStalled = try eventually(within: 60) {
@@ -144,8 +148,8 @@ struct DiskTests {
         try disk.expectRecovery(of: server, ledger, isKilled: isKilled)
     }
 
-    /// Makes a single fsync of one file fail after a delay of 300 ms, by which time all legitimate acknowledgements have arrived.
-    /// A retry of the fsync would succeed.
+    /// Makes a single fsync of one file fail after a delay of 300 ms, by which time all legitimate acknowledgements
+    /// have arrived. A retry of the fsync would succeed.
     private static let shim = """
         #define _GNU_SOURCE
         #include <dlfcn.h>
@@ -205,7 +209,8 @@ struct DiskTests {
         let server = try Server(
             directory, flags: ["--snapshot-count", "100"],
             environment: [
-                "LD_PRELOAD": testDir("shim.so"), "TEST_EIO_FILE": "/member" + file, "TEST_EIO_TRIGGER": testDir("trigger"),
+                "LD_PRELOAD": testDir("shim.so"), "TEST_EIO_FILE": "/member" + file,
+                "TEST_EIO_TRIGGER": testDir("trigger"),
                 "TEST_EIO_ERRNO": "\(code)", "ETCLITE_LOG_CHECKPOINT_BYTES": "4000000",
             ].merging(LogRetention.environment) { $1 })
         let load = Load(on: server.port, ledger, .init(writers: 8, maxValueBytes: 4000, round: 500))
@@ -219,7 +224,8 @@ struct DiskTests {
         #expect(termination == .exit(1))
         let reason = server.messages.last ?? ""
         #expect(
-            reason.contains("/member" + file.prefix { $0 != "-" }) && reason.contains("the disk has failed to store"), "\(reason)"
+            reason.contains("/member" + file.prefix { $0 != "-" }) && reason.contains("the disk has failed to store"),
+            "\(reason)"
         )
         if file == "/log.db-wal" {
             #expect(ledger.lastAcknowledgedAt < failed + 0.25, "a write was acknowledged after the failure")

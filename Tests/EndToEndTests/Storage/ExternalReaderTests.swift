@@ -60,7 +60,9 @@ struct ExternalReaderTests {
 
     /// Uses large values, so that the WALs grow quickly.
     private func load(_ server: Server, _ ledger: Ledger, _ round: Int) -> Load {
-        Load(on: server.port, ledger, .init(writers: 8, keysPerWriter: 30, maxValueBytes: 60_000, postEvery: 0, round: round))
+        Load(
+            on: server.port, ledger,
+            .init(writers: 8, keysPerWriter: 30, maxValueBytes: 60_000, postEvery: 0, round: round))
     }
 
     private func inode(_ path: String) -> UInt64 {
@@ -74,7 +76,9 @@ struct ExternalReaderTests {
         return line?.split(separator: " ").last.flatMap { Int($0) }
     }
 
-    @Test("A long-running reader is reported in the log and the metrics, and the file is never replaced", arguments: targets)
+    @Test(
+        "A long-running reader is reported in the log and the metrics, and the file is never replaced",
+        arguments: targets)
     func longReaderIsReportedAndFileIsNotReplaced(target: ReadTarget) throws {
         let testDir = try TestDirectory()
         let (directory, ledger) = try Sample.short().copy(to: testDir("data"))
@@ -92,11 +96,16 @@ struct ExternalReaderTests {
         }
         #expect(isPinned)
         try load.stop()
-        #expect(eventually { server.log.contains("process \(reader.pid) (sqlite3) keeps a read transaction") }, "\(server.log)")
+        #expect(
+            eventually { server.log.contains("process \(reader.pid) (sqlite3) keeps a read transaction") },
+            "\(server.log)")
         #expect(inode(file) == before && ledger.rejections.isEmpty)
 
         try reader.quit()
-        #expect(try eventually(within: 60) { try pinnedBytes(server, target) == 0 && Files.size(file + "-wal") < 17_000_000 })
+        #expect(
+            try eventually(within: 60) {
+                try pinnedBytes(server, target) == 0 && Files.size(file + "-wal") < 17_000_000
+            })
         server.kill()
         let check = try Program.etcliteutl("check", directory)
         #expect(check.succeeded, "\(check.text)")
@@ -116,9 +125,13 @@ struct ExternalReaderTests {
             .init(writers: 4, keysPerWriter: 15, maxValueBytes: 100_000, postEvery: 0, toleratesRejections: true))
         #expect(eventually(within: 180) { !ledger.rejections.isEmpty })
         try load.stop()
-        #expect(eventually { server.log.contains("process \(reader.pid) (sqlite3) keeps a read transaction") }, "\(server.log)")
+        #expect(
+            eventually { server.log.contains("process \(reader.pid) (sqlite3) keeps a read transaction") },
+            "\(server.log)")
         try reader.quit()
-        #expect(try eventually(within: 60) { try server.client().put("/after", "1").isSuccess }, "\(server.log.suffix(1000))")
+        #expect(
+            try eventually(within: 60) { try server.client().put("/after", "1").isSuccess },
+            "\(server.log.suffix(1000))")
         try ledger.expectNoViolations(on: server)
     }
 }

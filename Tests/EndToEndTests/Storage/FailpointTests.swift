@@ -11,7 +11,9 @@ struct FailpointTests {
 
         var testDescription: String { "\(name):\(hit)" }
         var environment: [String: String] {
-            LogRetention.environment.merging(["ETCLITE_FAILPOINT": testDescription, "ETCLITE_LOG_CHECKPOINT_BYTES": "4000000"]) {
+            LogRetention.environment.merging([
+                "ETCLITE_FAILPOINT": testDescription, "ETCLITE_LOG_CHECKPOINT_BYTES": "4000000",
+            ]) {
                 $1
             }
         }
@@ -30,7 +32,8 @@ struct FailpointTests {
         CrashPoint(name: "log.cut.begin", hit: 1), CrashPoint(name: "log.cut.before-commit", hit: 1),
         CrashPoint(name: "log.cut.after-commit", hit: 1), CrashPoint(name: "log.cut.after-commit", hit: 2),
     ]
-    /// Failpoints that a single voter never reaches. `LogTruncateTests`, `SnapshotTests` and `ClusterSnapshotTests` cover them.
+    /// Failpoints that a single voter never reaches. `LogTruncateTests`, `SnapshotTests` and `ClusterSnapshotTests`
+    /// cover them.
     private static let clusterFailpoints = [
         "log.truncate.deleted", "snapshot.copied", "install.staged", "install.before-commit", "install.log-reset",
         "install.old-removed", "install.swapped", "install.finished",
@@ -61,20 +64,24 @@ struct FailpointTests {
             let text = try String(contentsOf: file, encoding: .utf8)
             for match in text.matches(of: /Failpoint\.hit\("([^"]*)"\)/) { found.insert(String(match.1)) }
         }
-        let offline = [Self.backupFailpoints, Self.restoreFailpoints, Self.replayFailpoints, Self.compactionFailpoints].flatMap {
-            $0
-        }
+        let offline = [Self.backupFailpoints, Self.restoreFailpoints, Self.replayFailpoints, Self.compactionFailpoints]
+            .flatMap {
+                $0
+            }
         let others =
             PointInTimeRestoreTests.failpoints + PruningTests.failpoints + Self.clusterFailpoints
             + ForceNewClusterTests.failpoints
             + SpaceReclamationTests.failpoints + Self.importFailpoints
-            + V3CompactionTests.failpoints + HealingTests.failpoints + WALDirectoryTests.failpoints + ArchiverTests.failpoints
+            + V3CompactionTests.failpoints + HealingTests.failpoints + WALDirectoryTests.failpoints
+            + ArchiverTests.failpoints
             + V3LargeDeletionTests.failpoints + V3ReadPoolTests.failpoints + LogRepairTests.failpoints
             + ErasureTests.failpoints + Self.undoFailpoints + Self.upgradeFailpoints + Self.joinFailpoints
         #expect(found == Set(Self.serverCrashPoints.map(\.name) + offline + others))
     }
 
-    @Test("The server recovers with every acknowledged write, and its directory passes the check", arguments: serverCrashPoints)
+    @Test(
+        "The server recovers with every acknowledged write, and its directory passes the check",
+        arguments: serverCrashPoints)
     func serverRecoversFromCrashAtFailpoint(at point: CrashPoint) throws {
         let testDir = try TestDirectory()
         let (directory, ledger) = try Sample.long().copy(to: testDir("data"))
@@ -86,7 +93,8 @@ struct FailpointTests {
             _ = server.child.wait(seconds: 40)
             try load.stop()
         }
-        #expect(server.child.termination == .signal(SIGKILL), "the failpoint was never reached: \(server.log.suffix(500))")
+        #expect(
+            server.child.termination == .signal(SIGKILL), "the failpoint was never reached: \(server.log.suffix(500))")
         try expectClean(server.directory)
         try server.restart()
         let violations = try ledger.violations(on: server)

@@ -2,12 +2,13 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Torn writes and flipped bits in the files of a killed server must be harmless or be detected before the data is served. They
-/// must never cause a wrong response or a crash.
+/// Torn writes and flipped bits in the files of a killed server must be harmless or be detected before the data is
+/// served. They must never cause a wrong response or a crash.
 @Suite("Corrupt files", .blocking)
 struct FileCorruptionTests {
     private static let files = ["log.db", "log.db-wal", "tree.db", "tree.db-wal"]
-    /// The number of bytes to flip in each file, one per run. Runs beyond the minimum happen only while few flips were detected.
+    /// The number of bytes to flip in each file, one per run. Runs beyond the minimum happen only while few flips were
+    /// detected.
     private static let minFlips = Soak.count(4, soak: maxFlips)
     private static let maxFlips = 40
 
@@ -17,9 +18,10 @@ struct FileCorruptionTests {
         case rejected(String)
     }
 
-    /// Starts a server and reads everything. It must either serve exactly the acknowledged writes as the same member, or exit
-    /// with code 1 and an error that names the file.
-    private func start(_ directory: String, naming file: String, _ ledger: Ledger, _ context: String) throws -> Outcome {
+    /// Starts a server and reads everything. It must either serve exactly the acknowledged writes as the same member,
+    /// or exit with code 1 and an error that names the file.
+    private func start(_ directory: String, naming file: String, _ ledger: Ledger, _ context: String) throws -> Outcome
+    {
         let server = try Server(spawning: directory, flags: ["--auto-heal=false"])
         do {
             try server.waitUntilReady()
@@ -33,7 +35,8 @@ struct FileCorruptionTests {
             let termination = server.child.wait(seconds: 5)
             #expect(
                 termination == .exit(1),
-                "\(context): \(termination.map { "\($0)" } ?? "still running, but \(error)"): \(server.log.suffix(400))")
+                "\(context): \(termination.map { "\($0)" } ?? "still running, but \(error)"): \(server.log.suffix(400))"
+            )
             let message = server.messages.last ?? ""
             #expect(message.contains("/member/" + file.prefix(while: { $0 != "-" })), "\(context): \(message)")
             return .rejected(message)
@@ -78,7 +81,9 @@ struct FileCorruptionTests {
                 rejected += 1
                 #expect(!check.succeeded, "\(context): the server rejects a directory that passes etcliteutl verify")
             } else if file == "log.db-wal" {
-                #expect(check.succeeded, "\(context): the server accepts a directory that fails etcliteutl verify: \(check.text)")
+                #expect(
+                    check.succeeded,
+                    "\(context): the server accepts a directory that fails etcliteutl verify: \(check.text)")
             }
         }
         #expect(areEnoughDetected(), "only \(found) flips were detected; the offsets may be missing the data")
@@ -115,8 +120,10 @@ struct FileCorruptionTests {
         var generator = SeededGenerator(seed: UInt64(bytes))
         for file in ["log.db-wal", "tree.db-wal"] {
             let (directory, ledger) = try Sample.short().copy(to: testDir(file))
-            try Files.append((0..<bytes).map { _ in .random(in: 0...255, using: &generator) }, to: directory + "/member/" + file)
-            guard case .served = try start(directory, naming: file, ledger, "\(bytes) bytes of garbage after \(file)") else {
+            try Files.append(
+                (0..<bytes).map { _ in .random(in: 0...255, using: &generator) }, to: directory + "/member/" + file)
+            guard case .served = try start(directory, naming: file, ledger, "\(bytes) bytes of garbage after \(file)")
+            else {
                 Issue.record("\(bytes) bytes of garbage after \(file) prevent the start")
                 continue
             }
@@ -131,7 +138,8 @@ struct FileCorruptionTests {
         // Wait for the flush. The applied index in `tree.db` is what reveals that the log has lost the end of its WAL.
         #expect(
             try eventually {
-                try Program.sqlite3(directory + "/member/tree.db", "select applied_index from state").text == lastIndex(server)
+                try Program.sqlite3(directory + "/member/tree.db", "select applied_index from state").text
+                    == lastIndex(server)
             })
         server.kill()
         let size = Files.size(directory + "/member/" + file)
@@ -161,7 +169,8 @@ struct FileCorruptionTests {
         let server = try Server(spawning: directory)
         #expect(server.child.wait(seconds: 20) == .exit(1))
         let last = server.messages.last ?? ""
-        #expect(last.contains("/member/log.db") && last.contains(location) && last.contains("is corrupt"), "\(server.log)")
+        #expect(
+            last.contains("/member/log.db") && last.contains(location) && last.contains("is corrupt"), "\(server.log)")
         let check = try Program.etcliteutl("check", directory)
         #expect(check.termination == .exit(1) && check.text.contains(location), "\(check.text)")
     }

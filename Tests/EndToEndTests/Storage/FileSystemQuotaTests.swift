@@ -42,7 +42,8 @@ struct FileSystemQuotaTests {
         let compiled = try Run("clang", ["-shared", "-fPIC", "-o", testDir("shim.so"), testDir("shim.c"), "-ldl"])
         try #require(compiled.succeeded, "\(compiled.text)")
         return [
-            "LD_PRELOAD": testDir("shim.so"), "TEST_WRITE_FILE": "/member/" + file, "TEST_WRITE_TRIGGER": testDir("trigger"),
+            "LD_PRELOAD": testDir("shim.so"), "TEST_WRITE_FILE": "/member/" + file,
+            "TEST_WRITE_TRIGGER": testDir("trigger"),
             "TEST_WRITE_ERRNO": "\(code)",
         ]
     }

@@ -51,7 +51,8 @@ struct FullStoreTests {
     @Test func directoryThatWasFilledWithoutAQuotaCanBeCompacted() throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 200)
-        let old = try Server(disk.path + "/data", flags: SmallDisk.withoutQuota + ["--history-max-bytes", "\(4 << 20)"])
+        let old = try Server(
+            disk.path + "/data", flags: SmallDisk.withoutQuota + ["--history-max-bytes", "\(4 << 20)"])
         // Until the volume shrinks, this file keeps the member from giving up its history.
         try #require(try Run("fallocate", ["-l", "168M", disk.path + "/filler"]).succeeded)
         while try eventually(within: 5, { try put(through: old.port) }) {}
@@ -61,7 +62,8 @@ struct FullStoreTests {
 
         let server = try Server(old.directory)
         try #require(
-            try eventually(within: 60) { try control(server.port, "alarm", "list").contains("NOSPACE") }, "\(server.log)")
+            try eventually(within: 60) { try control(server.port, "alarm", "list").contains("NOSPACE") },
+            "\(server.log)")
         #expect(try eventually { try server.client().metric("etclite_write_stalled") == 0 })
         try compact(through: server.port)
         #expect(try eventually(within: 60) { try put(through: server.port) })
@@ -102,7 +104,9 @@ struct FullStoreTests {
         for _ in 0..<20 { try #require(try put(through: port)) }
         let isShort = try eventually(within: 90) {
             // Other files take the space step by step, so that the members can still write their alarms.
-            for disk in disks { _ = try Run("sh", ["-c", "head -c 100000 /dev/zero >>\(disk.path)/filler; sleep 0.05"]) }
+            for disk in disks {
+                _ = try Run("sh", ["-c", "head -c 100000 /dev/zero >>\(disk.path)/filler; sleep 0.05"])
+            }
             return try Files.exists(cluster["c"].directory + "/member/nospace")
         }
         try #require(isShort)
@@ -143,7 +147,8 @@ struct FullStoreTests {
 
         let client = V3JSONClient(port: server.port)
         let id = try #require(try client.call("maintenance/status", [:])?["leader"])
-        #expect(try client.call("maintenance/alarm", ["action": "ACTIVATE", "alarm": "NOSPACE", "memberID": id]) != nil)
+        #expect(
+            try client.call("maintenance/alarm", ["action": "ACTIVATE", "alarm": "NOSPACE", "memberID": id]) != nil)
         try server.stop()
         try server.restart()
         #expect(try !eventually(within: 2) { try put(through: server.port) })

@@ -11,8 +11,8 @@ struct HealingTests {
 
     init() throws { testDir = try TestDirectory() }
 
-    /// A stopped member that has `Corruption.value`, and has compacted its log. The value has no v2 event, which start-up would
-    /// read.
+    /// A stopped member that has `Corruption.value`, and has compacted its log. The value has no v2 event, which
+    /// start-up would read.
     private func makeMember(_ flags: [String] = []) throws -> Server {
         let server = try Server(
             testDir("data"), flags: ["--snapshot-count", "20", "--v2-max-events", "1"] + flags,
@@ -112,7 +112,9 @@ struct HealingTests {
         let server = try makeMember()
         try Corruption.flippedBit.apply(to: server.directory)
         let corrupt = try Files.read(server.directory + "/member/tree.db")
-        let steps = ["heal.marked", "heal.obtained", "install.staged", "heal.moved", "install.old-removed", "install.swapped"]
+        let steps = [
+            "heal.marked", "heal.obtained", "install.staged", "heal.moved", "install.old-removed", "install.swapped",
+        ]
         for failpoint in steps + ["heal.before-finish", "heal.finished"] {
             try server.respawn(environment: ["ETCLITE_FAILPOINT": failpoint])
             try #require(server.child.wait(seconds: 60) == .signal(SIGKILL), "\(failpoint): \(server.log)")

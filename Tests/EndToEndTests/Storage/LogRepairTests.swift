@@ -10,7 +10,8 @@ struct LogRepairTests {
     private func write(_ count: Int, to server: Server) throws {
         let client = server.client()
         for number in 0..<count {
-            try #require(try client.put("/\(number)", "value \(number) " + String(repeating: "v", count: 200)).isSuccess)
+            try #require(
+                try client.put("/\(number)", "value \(number) " + String(repeating: "v", count: 200)).isSuccess)
         }
     }
 
@@ -30,7 +31,8 @@ struct LogRepairTests {
         try server.respawn(moreFlags: ["--snapshot-count=10", "--snapshot-catchup-entries=5"])
         _ = eventually {
             let wasRepaired = server.log.contains("rewrote it")
-            return (try? server.client().put("/0", "later"))?.isSuccess == true && wasRepaired || server.child.termination != nil
+            return (try? server.client().put("/0", "later"))?.isSuccess == true && wasRepaired
+                || server.child.termination != nil
         }
         try #require(server.log.contains("restarting to heal") && server.child.termination == nil, "\(server.log)")
         #expect(try server.files().files.count == 600)
@@ -44,7 +46,8 @@ struct LogRepairTests {
         try write(40, to: server)
         try server.stop()
         func promises() throws -> String {
-            try Program.sqlite3(testDir("data/member/log.db"), "select term, vote, member_id from hard_state, identity").text
+            try Program.sqlite3(testDir("data/member/log.db"), "select term, vote, member_id from hard_state, identity")
+                .text
         }
         let before = try promises()
         try destroyEntry(20)

@@ -7,7 +7,8 @@ import Testing
 struct OperatorInterferenceTests {
     /// Statements that need write access to the database.
     private static let writeStatements = [
-        "BEGIN IMMEDIATE", "VACUUM", "CREATE TABLE notes(a)", "PRAGMA wal_checkpoint(TRUNCATE)", "PRAGMA journal_mode=DELETE",
+        "BEGIN IMMEDIATE", "VACUUM", "CREATE TABLE notes(a)", "PRAGMA wal_checkpoint(TRUNCATE)",
+        "PRAGMA journal_mode=DELETE",
     ]
 
     @Test(
@@ -51,13 +52,17 @@ struct OperatorInterferenceTests {
         let isNamed = eventually { server.log.contains(" has a write transaction open on \(file); end it") }
         #expect(isNamed, "\(server.log)")
         if name == "log.db" {
-            #expect(server.log.contains("process \(shell.pid) (sqlite3) has") && server.child.termination == nil, "\(server.log)")
+            #expect(
+                server.log.contains("process \(shell.pid) (sqlite3) has") && server.child.termination == nil,
+                "\(server.log)")
         }
         Files.remove(testDir("holds"))
         #expect(shell.wait(seconds: 20) == .exit(0))
         if server.child.termination != nil { try server.respawn() }
         try server.waitUntilReady()
-        #expect(try eventually(within: 10) { try server.client().put("/after", "1").isSuccess }, "\(server.log.suffix(1000))")
+        #expect(
+            try eventually(within: 10) { try server.client().put("/after", "1").isSuccess },
+            "\(server.log.suffix(1000))")
         #expect(try server.stop() == .signal(SIGTERM))
         #expect(try Program.etcliteutl("check", server.directory).succeeded)
     }
@@ -74,7 +79,9 @@ struct OperatorInterferenceTests {
         // rm fails if the history creates a file meanwhile.
         #expect(try eventually { try Run("rm", ["-rf", server.directory + "/" + name]).succeeded })
         let response = try client.put("/lost", "1")
-        #expect(try response.decodeBody().cause?.contains("the files of this member were removed") == true, "\(response.text)")
+        #expect(
+            try response.decodeBody().cause?.contains("the files of this member were removed") == true,
+            "\(response.text)")
         #expect(try client.get("/before").decodeBody().node?.value == "1")
         #expect(try client.get("/lost").status == 404)
         #expect(eventually { server.log.contains("was removed while the server runs") })

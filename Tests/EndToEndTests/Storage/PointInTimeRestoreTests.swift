@@ -13,7 +13,8 @@ struct PointInTimeRestoreTests {
     /// Writes the revisions 2 to 11, each with the value of its number, and a v2 key after each.
     init() throws {
         testDir = try TestDirectory()
-        server = try Server(testDir("data"), flags: ["--snapshot-count", "5"], environment: ["ETCLITE_RETAINED_ENTRIES": "2"])
+        server = try Server(
+            testDir("data"), flags: ["--snapshot-count", "5"], environment: ["ETCLITE_RETAINED_ENTRIES": "2"])
         for revision in 2...11 {
             if revision == 6 {
                 server.kill()
@@ -32,21 +33,29 @@ struct PointInTimeRestoreTests {
     }
 
     private func shell(_ command: String) throws -> Run {
-        try Run("sh", ["-c", "cd \(testDir("")) && \(command)"], environment: ["U": Program.offlineTool, "TMPDIR": testDir("")])
+        try Run(
+            "sh", ["-c", "cd \(testDir("")) && \(command)"],
+            environment: ["U": Program.offlineTool, "TMPDIR": testDir("")])
     }
 
     /// The first response to a watch of `/k` that has events or ends the watch.
     private func watch(port: UInt16, from revision: Int) throws -> String {
         let client = HTTPClient(port: port)
         let key = V3JSONClient.base64("/k")
-        try client.startStream("/v3/watch", json: #"{"create_request":{"key":"\#(key)","start_revision":"\#(revision)"}}"#)
-        while let text = try client.nextChunk() { if text.contains("events") || text.contains("canceled") { return text } }
+        try client.startStream(
+            "/v3/watch", json: #"{"create_request":{"key":"\#(key)","start_revision":"\#(revision)"}}"#)
+        while let text = try client.nextChunk() {
+            if text.contains("events") || text.contains("canceled") { return text }
+        }
         throw Failure("the watch ended without a response")
     }
 
     @Test func restoredClusterKeepsOldRevisionsAndRejectsDiscardedOnes() throws {
-        let preview = try succeed("restore", "--archive", archive, "--to", "@7", "--data-dir", testDir("dry"), "--dry-run")
-        #expect(preview.contains("7, bumped to 1000000007") && preview.contains("revision 11") && !Files.exists(testDir("dry")))
+        let preview = try succeed(
+            "restore", "--archive", archive, "--to", "@7", "--data-dir", testDir("dry"), "--dry-run")
+        #expect(
+            preview.contains("7, bumped to 1000000007") && preview.contains("revision 11")
+                && !Files.exists(testDir("dry")))
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         for member in cluster.members {
             let text = try succeed(
@@ -56,7 +65,8 @@ struct PointInTimeRestoreTests {
         }
         try cluster.start()
         let client = V3JSONClient(port: cluster.ports[0])
-        #expect(try client.range("/").states.map(\.value) == ["7"] && client.range("/", at: 4).states.map(\.value) == ["4"])
+        #expect(
+            try client.range("/").states.map(\.value) == ["7"] && client.range("/", at: 4).states.map(\.value) == ["4"])
         #expect(try cluster.members[1].files().files["/v2"]?.value == "6")
         #expect(try client.call("kv/range", ["key": V3JSONClient.base64("/k"), "revision": "9"]) == nil)
         #expect(try client.put("/k", "new") == 1_000_000_008)
@@ -105,14 +115,18 @@ struct PointInTimeRestoreTests {
         let name = try #require(Files.names(archive).last { $0.hasPrefix("log-") && $0.hasSuffix(".db") })
         try Files.truncate(archive + "/" + name, to: 5000)
         let run = try Program.etcliteutl("verify", archive, "--json")
-        #expect(run.termination == .exit(1) && run.text.contains(#""ok":false"#) && run.text.contains(name), "\(run.text)")
+        #expect(
+            run.termination == .exit(1) && run.text.contains(#""ok":false"#) && run.text.contains(name), "\(run.text)")
     }
 
     @Test func backupStreamsThroughPipes() throws {
         try server.restart()
         for source in ["data", "--endpoints http://127.0.0.1:\(server.port)"] {
-            let run = try shell("rm -rf new; $U backup \(source) - | tee b.db | $U restore - --data-dir new && $U verify - <b.db")
-            #expect(run.succeeded && run.text.contains("source member:") && run.text.contains("ok: no problem"), "\(run.text)")
+            let run = try shell(
+                "rm -rf new; $U backup \(source) - | tee b.db | $U restore - --data-dir new && $U verify - <b.db")
+            #expect(
+                run.succeeded && run.text.contains("source member:") && run.text.contains("ok: no problem"),
+                "\(run.text)")
             #expect(try succeed("get", testDir("new"), "--v3", "/k") == "11\n")
         }
         #expect(try shell("head -c 9000 b.db | $U verify -").termination == .exit(1))

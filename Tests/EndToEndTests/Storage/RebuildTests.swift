@@ -2,9 +2,12 @@ import Foundation
 import Testing
 
 /// Apply is deterministic: the same log produces the same state, byte for byte, in any process.
-@Suite("Rebuilding the state database from the log", .blocking, .enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"))
+@Suite(
+    "Rebuilding the state database from the log", .blocking,
+    .enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"))
 struct RebuildTests {
-    /// Dumps the rows of `tree.db` as SQL literals. `withState: false` omits the `state` columns that a server start changes.
+    /// Dumps the rows of `tree.db` as SQL literals. `withState: false` omits the `state` columns that a server start
+    /// changes.
     private func rows(_ directory: String, withState: Bool = true) throws -> String {
         let state = withState ? "select * from state;" : "select keys_index, state_hash from state;"
         let run = try Program.sqlite3(
@@ -25,7 +28,8 @@ struct RebuildTests {
             let key = "/v/d\(number % 7)/k\(number % 11)"
             try client.put(key, "v\(number)", number % 3 == 0 ? ["ttl": "\(1 + number % 2)"] : [:])
             try client.put(key, "swapped", ["prevValue": number % 2 == 0 ? "v\(number)" : "another"])
-            _ = try client.request("PUT", "/v2/keys/v/d\(number % 5)", ["dir": "true", "prevExist": "true", "ttl": "100"])
+            _ = try client.request(
+                "PUT", "/v2/keys/v/d\(number % 5)", ["dir": "true", "prevExist": "true", "ttl": "100"])
             _ = try client.request("PUT", "/v2/keys\(key)", ["refresh": "true", "ttl": "2", "prevExist": "true"])
             _ = try client.request("POST", "/v2/keys/v/queue", ["value": "ä ' \" \u{1F600} \(number)"])
             if number % 9 == 0 { _ = try client.request("DELETE", "/v2/keys/v/d\(number % 7)?recursive=true") }
@@ -126,7 +130,9 @@ extension RebuildTests {
         #expect(try client.put("/k/leased", "l", lease: "26") == 8)
     }
 
-    @Test("With v3 keys, a running member, its replay, its restored backup and its compacted copy have the same state hash")
+    @Test(
+        "With v3 keys, a running member, its replay, its restored backup and its compacted copy have the same state hash"
+    )
     func v3StateHashIsEqualAcrossReplayRestoreAndCompact() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
@@ -144,7 +150,8 @@ extension RebuildTests {
         #expect(try toolOutput("status", testDir("data")).contains("5 keys, 1 leases"))
         let log = try toolOutput("log", testDir("data"))
         for line in [
-            "put /k/short 2", "put /k/long long", "txn /k/", "delete /k/gone", "compact 4", "grant 000000000000001a 3600",
+            "put /k/short 2", "put /k/long long", "txn /k/", "delete /k/gone", "compact 4",
+            "grant 000000000000001a 3600",
         ] {
             #expect(log.contains(line), "\(line)")
         }

@@ -44,7 +44,9 @@ struct RemovedFileTests {
         #expect(Files.names(server.directory) == [])
     }
 
-    @Test("A log WAL that is lost after a crash fails the check and the start", arguments: ["rm *-wal *-shm", ": > log.db-wal"])
+    @Test(
+        "A log WAL that is lost after a crash fails the check and the start",
+        arguments: ["rm *-wal *-shm", ": > log.db-wal"])
     func lostLogWALFailsCheckAndStart(command: String) throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
@@ -57,7 +59,9 @@ struct RemovedFileTests {
             #expect(check.termination == .exit(1) && check.text.contains("log.db-wal"), "\(check.text)")
             try server.respawn()
             #expect(server.child.wait(seconds: 60) == .exit(1))
-            #expect(server.messages.last?.contains("acknowledged writes or a vote are lost") == true, "\(server.log.suffix(500))")
+            #expect(
+                server.messages.last?.contains("acknowledged writes or a vote are lost") == true,
+                "\(server.log.suffix(500))")
         }
         #expect(try Program.etcliteutl("compact", server.directory, "--into", testDir("small")).termination == .exit(1))
     }
@@ -75,7 +79,9 @@ struct RemovedFileTests {
     @Test(
         "No sqlite3 command that leaves the rows of the log alone makes a start fail",
         .enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"),
-        arguments: ["select * from log", "pragma wal_checkpoint(truncate)", "vacuum", "analyze", "pragma journal_mode=delete"])
+        arguments: [
+            "select * from log", "pragma wal_checkpoint(truncate)", "vacuum", "analyze", "pragma journal_mode=delete",
+        ])
     func shellCommandOnLogIsHarmless(command: String) throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))

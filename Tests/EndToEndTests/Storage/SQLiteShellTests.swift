@@ -42,7 +42,8 @@ struct SQLiteShellTests {
         let entry = try entries(server.directory).first { $0.contains("|/a/b|") } ?? ""
         #expect(entry.contains("|v2|set|/a/b|hello|\(year)-") && entry.contains("|127.0.0.1:"), "\(entry)")
 
-        // After the kill all data is in the WAL. The shell is the only connection, so it is the last to close the files.
+        // After the kill all data is in the WAL. The shell is the only connection, so it is the last to close the
+        // files.
         server.kill()
         #expect(try keys(server.directory).contains(expected))
         #expect(try entries(server.directory).contains(entry))
@@ -75,7 +76,9 @@ struct SQLiteShellTests {
             #expect(!Files.exists(directory + "/member/log.db-wal"), "the shell was not the last to close it")
             let check = try Program.etcliteutl("check", directory)
             #expect(check.succeeded, "\(check.text)")
-            for command in [["status"], ["ls"], ["backup", testDir("b\(round)")], ["compact", "--into", testDir("c\(round)")]] {
+            for command in [
+                ["status"], ["ls"], ["backup", testDir("b\(round)")], ["compact", "--into", testDir("c\(round)")],
+            ] {
                 let run = try Run(Program.offlineTool, [command[0], directory] + command.dropFirst())
                 #expect(run.succeeded, "\(command): \(run.text)")
             }
@@ -88,7 +91,8 @@ struct SQLiteShellTests {
     func shellCannotWriteStateDatabase() throws {
         let testDir = try TestDirectory()
         let (directory, ledger) = try Sample.short().copy(to: testDir("data"))
-        let edit = try Program.sqlite3(directory + "/member/tree.db", "update nodes set value = 'forged' where name = 'k1'")
+        let edit = try Program.sqlite3(
+            directory + "/member/tree.db", "update nodes set value = 'forged' where name = 'k1'")
         #expect(!edit.succeeded && edit.text.contains("readonly"), "\(edit.text)")
         let server = try Server(directory)
         try ledger.expectNoViolations(on: server)

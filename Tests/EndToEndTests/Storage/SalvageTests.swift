@@ -29,7 +29,8 @@ struct SalvageTests {
             let key = String(name.dropFirst(3))
             return lostKeys.contains { $0.api == api && $0.key == key }
                 || lostRanges.contains { range in
-                    range.api == api && range.after.map { order($0, api).lexicographicallyPrecedes(order(key, api)) } != false
+                    range.api == api
+                        && range.after.map { order($0, api).lexicographicallyPrecedes(order(key, api)) } != false
                         && range.before.map { order(key, api).lexicographicallyPrecedes(order($0, api)) } != false
                 }
         }
@@ -37,7 +38,8 @@ struct SalvageTests {
 
     private static let pageBytes = 4096
 
-    /// Writes short, long and overflowing values to both APIs, then overwrites and deletes some. Returns the final values.
+    /// Writes short, long and overflowing values to both APIs, then overwrites and deletes some. Returns the final
+    /// values.
     private func populate(_ server: Server) throws -> [String: String] {
         let v2 = server.client()
         let v3 = V3JSONClient(port: server.port)
@@ -71,7 +73,8 @@ struct SalvageTests {
     }
 
     /// Creates a directory that has only `tree.db` to offer: no history, and an empty log.
-    private func makeCompacted(at path: String, prepare: (Server) throws -> Void = { _ in }) throws -> [String: String] {
+    private func makeCompacted(at path: String, prepare: (Server) throws -> Void = { _ in }) throws -> [String: String]
+    {
         let server = try Server(path + "-full", flags: ["--history-retention", "0"])
         let expected = try populate(server)
         try prepare(server)
@@ -87,7 +90,9 @@ struct SalvageTests {
     }
 
     private func rootPages(_ file: String, _ tables: String...) throws -> [Int] {
-        try tables.flatMap { try query(file, "SELECT rootpage FROM sqlite_schema WHERE name = '\($0)'") }.compactMap { Int($0) }
+        try tables.flatMap { try query(file, "SELECT rootpage FROM sqlite_schema WHERE name = '\($0)'") }.compactMap {
+            Int($0)
+        }
     }
 
     private func corrupt(_ pages: [Int], of file: String) throws {
@@ -98,7 +103,8 @@ struct SalvageTests {
 
     /// Salvages `source` into `new`, and checks that every difference from `expected` is reported.
     @discardableResult
-    private func salvage(_ source: String, into new: String, _ expected: [String: String], _ context: String = "") throws
+    private func salvage(_ source: String, into new: String, _ expected: [String: String], _ context: String = "")
+        throws
         -> (report: Report, restored: Int)
     {
         Files.remove(new)
@@ -109,10 +115,13 @@ struct SalvageTests {
         let rows = try query(
             new + "/member/tree.db",
             "SELECT 'v2 ' || key, value FROM v2_keys WHERE NOT dir UNION ALL SELECT 'v3 ' || key, value FROM v3_keys")
-        let found = Dictionary(uniqueKeysWithValues: rows.map { $0.components(separatedBy: "|") }.map { ($0[0], $0[1]) })
+        let found = Dictionary(
+            uniqueKeysWithValues: rows.map { $0.components(separatedBy: "|") }.map { ($0[0], $0[1]) })
         let outdated = Set(report.lostKeys.filter { $0.reason == "outdated" }.map { "\($0.api) \($0.key)" })
-        #expect(found.keys.filter { found[$0] != expected[$0] && !outdated.contains($0) } == [], "wrong values; \(context)")
-        #expect(expected.keys.filter { found[$0] == nil && !report.mentions($0) } == [], "unreported losses; \(context)")
+        #expect(
+            found.keys.filter { found[$0] != expected[$0] && !outdated.contains($0) } == [], "wrong values; \(context)")
+        #expect(
+            expected.keys.filter { found[$0] == nil && !report.mentions($0) } == [], "unreported losses; \(context)")
         if report.lossless { #expect(found == expected, "\(context)") }
         return (report, found.count)
     }
@@ -142,7 +151,9 @@ struct SalvageTests {
             let (report, restored) = try salvage(testDir("data"), into: testDir("new"), expected, "pages \(badPages)")
             #expect(try Files.read(file) == before)
             #expect(!report.canReplay && Set(report.corruptPages).isSubset(of: badPages))
-            if badPages.count == 1 { #expect(restored >= expected.count - 45, "page \(badPages) lost more than it holds") }
+            if badPages.count == 1 {
+                #expect(restored >= expected.count - 45, "page \(badPages) lost more than it holds")
+            }
             if badPages == [1] || badPages == [roots[2]] || badPages == [roots[3]] {
                 #expect(report.lossless, "page \(badPages)")
             }
@@ -155,7 +166,8 @@ struct SalvageTests {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         var expected = try populate(server)
-        let revision = try #require(try V3JSONClient(port: server.port).put("/victim", String(repeating: "LOST", count: 5000)))
+        let revision = try #require(
+            try V3JSONClient(port: server.port).put("/victim", String(repeating: "LOST", count: 5000)))
         expected["v3 /victim"] = ""
         try server.stop()
         try #require(try Program.etcliteutl("backup", testDir("data"), testDir("backup.db")).succeeded)
@@ -167,7 +179,8 @@ struct SalvageTests {
         let text = try Program.etcliteutl("salvage", testDir("backup.db"), "--into", testDir("text")).text
         #expect(text.contains("unreadable: v3 /victim\n") && text.contains("DATA WAS LOST"), "\(text)")
         let (report, restored) = try salvage(testDir("backup.db"), into: testDir("new"), expected)
-        #expect(report.lostKeys.map(\.key) == ["/victim"] && report.lostRanges.isEmpty && restored == expected.count - 1)
+        #expect(
+            report.lostKeys.map(\.key) == ["/victim"] && report.lostRanges.isEmpty && restored == expected.count - 1)
         #expect(try Program.etcliteutl("check", testDir("new")).succeeded)
         let salvaged = try Server(testDir("new"))
         let client = V3JSONClient(port: salvaged.port)
@@ -223,7 +236,9 @@ struct SalvageTests {
             environment: hasFlushed ? [:] : ["ETCLITE_FAILPOINT": "tree.write.begin:600000ms"])
         let expected = try populate(server)
         let state = server.directory + "/member/tree.db"
-        if hasFlushed { try #require(try eventually { try Program.sqlite3(state, "SELECT 1 FROM v3_keys").text.hasPrefix("1") }) }
+        if hasFlushed {
+            try #require(try eventually { try Program.sqlite3(state, "SELECT 1 FROM v3_keys").text.hasPrefix("1") })
+        }
         server.kill()
         let before = try Sample.fingerprint(server.directory)
         try #require(Files.size(server.directory + "/member/tree.db-wal") > 0)
@@ -251,7 +266,9 @@ struct SalvageTests {
 
         try corrupt(rootPages(file, "v3_users"), of: file)
         let rejected = try Program.etcliteutl("salvage", testDir("data"), "--into", testDir("open"))
-        #expect(rejected.termination == .exit(1) && rejected.text.contains("--without-auth") && !Files.exists(testDir("open")))
+        #expect(
+            rejected.termination == .exit(1) && rejected.text.contains("--without-auth")
+                && !Files.exists(testDir("open")))
         let forced = try Program.etcliteutl("salvage", testDir("data"), "--into", testDir("open"), "--without-auth")
         #expect(forced.termination == .exit(1) && forced.text.contains("v3 AUTHENTICATION IS OFF"), "\(forced.text)")
         #expect(Files.exists(testDir("open")))
@@ -263,7 +280,8 @@ struct SalvageTests {
         for (directory, command) in [(testDir("data"), "salvage"), (testDir("data-full"), "replay")] {
             try corrupt(rootPages(directory + "/member/tree.db", "nodes"), of: directory + "/member/tree.db")
             let check = try Program.etcliteutl("check", directory)
-            #expect(check.text.hasSuffix("etcliteutl \(command) \(directory) --into \(directory).new\n"), "\(check.text)")
+            #expect(
+                check.text.hasSuffix("etcliteutl \(command) \(directory) --into \(directory).new\n"), "\(check.text)")
             #expect(try salvage(directory, into: testDir("new"), expected).report.canReplay == (command == "replay"))
         }
         try Files.write([UInt8](repeating: 0, count: 100_000), to: testDir("data") + "/member/tree.db")

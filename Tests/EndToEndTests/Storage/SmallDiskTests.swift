@@ -25,18 +25,23 @@ struct SmallDiskTests {
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 26)
         let server = try Server(disk.path + "/data", flags: ["--history-retention", "0"] + SmallDisk.withoutQuota)
         let client = V3JSONClient(port: server.port)
-        func key(_ number: Int) -> String { V3JSONClient.base64("/k/\(100_000 + number)" + String(repeating: "k", count: 140)) }
+        func key(_ number: Int) -> String {
+            V3JSONClient.base64("/k/\(100_000 + number)" + String(repeating: "k", count: 140))
+        }
         for start in stride(from: 0, to: 30_000, by: 125) {
             let puts = (start..<start + 125).map { ["request_put": ["key": key($0)]] }
             try #require(try client.call("kv/txn", ["success": puts]) != nil, "\(server.log)")
         }
-        let rows = { (try? Program.sqlite3(server.directory + "/member/tree.db", "SELECT count(*) FROM newest").text) ?? "" }
+        let rows = {
+            (try? Program.sqlite3(server.directory + "/member/tree.db", "SELECT count(*) FROM newest").text) ?? ""
+        }
         try #require(eventually { rows() == "30000\n" })
         let all = #"{"key":"\#(key(0))","range_end":"\#(key(30_000))"}"#
         let rejection = try server.client().request("POST", "/v3/kv/deleterange", json: all)
         try #require(rejection.text.contains("too little disk space to delete 30000 keys at once"), "\(rejection.text)")
         for start in stride(from: 0, to: 30_000, by: 5000) {
-            let part = try #require(try client.call("kv/deleterange", ["key": key(start), "range_end": key(start + 5000)]))
+            let part = try #require(
+                try client.call("kv/deleterange", ["key": key(start), "range_end": key(start + 5000)]))
             #expect(part["deleted"] as? String == "5000")
             let revision = try #require(V3JSONClient.revision(part))
             try #require(try client.call("kv/compaction", ["revision": "\(revision)", "physical": true]) != nil)
@@ -61,7 +66,8 @@ struct SmallDiskTests {
         let all = ["key": V3JSONClient.base64("/k/"), "range_end": V3JSONClient.base64("/k0")]
         #expect(try V3JSONClient(port: server.port).call("kv/deleterange", all)?["deleted"] as? String == "10000")
         let tree = server.directory + "/member/tree.db"
-        #expect(try eventually { try Program.sqlite3(tree, "SELECT count(*) FROM newest").text == "0\n" }, "\(server.log)")
+        #expect(
+            try eventually { try Program.sqlite3(tree, "SELECT count(*) FROM newest").text == "0\n" }, "\(server.log)")
     }
 
     @Test("A scratch directory that is too small is not reported as a corrupt backup")
@@ -101,10 +107,13 @@ struct SmallDiskTests {
             if number >= 180, number % 10 == 0 { try disk.fill("filler") }
             #expect(try eventually { try leader.client().putWithoutEcho("/\(number % 180)", value).isSuccess })
             let others = cluster.members.filter { $0 !== full }
-            if number % 50 == 49 { try #require(!others.contains { $0.log.contains("writes are rejected") }, "write \(number)") }
+            if number % 50 == 49 {
+                try #require(!others.contains { $0.log.contains("writes are rejected") }, "write \(number)")
+            }
         }
         Files.remove(disk.path + "/filler")
         #expect(try leader.client().put("/last", "1").isSuccess)
-        #expect(eventually(within: 120) { (try? full.client().get("/last").isSuccess) == true }, "\(full.log.suffix(1000))")
+        #expect(
+            eventually(within: 120) { (try? full.client().get("/last").isSuccess) == true }, "\(full.log.suffix(1000))")
     }
 }

@@ -11,7 +11,9 @@ struct SpaceReclamationTests {
         return Files.names(member).reduce(0) { $0 + Files.size(member + "/" + $1) }
     }
 
-    @Test("The data directory shrinks automatically after a burst of large values is deleted, and is intact after kill -9")
+    @Test(
+        "The data directory shrinks automatically after a burst of large values is deleted, and is intact after kill -9"
+    )
     func directoryShrinksAfterLargeValuesAreDeleted() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), environment: LogRetention.environment)
@@ -48,7 +50,9 @@ struct SpaceReclamationTests {
             #expect(try client.putWithoutEcho("/burst/\(number)", value).isSuccess)
             busy = max(busy, try server.child.bytes(of: .anonymous))
         }
-        #expect(try eventually(within: 60) { try server.child.bytes(of: .anonymous) < busy - (6 << 20) }, "of \(busy) bytes")
+        #expect(
+            try eventually(within: 60) { try server.child.bytes(of: .anonymous) < busy - (6 << 20) }, "of \(busy) bytes"
+        )
         #expect(try client.get("/burst/7").text.contains(value))
     }
 
@@ -62,7 +66,8 @@ struct SpaceReclamationTests {
         for number in 0..<300 { #expect(try client.putWithoutEcho("/burst/\(number)", value).isSuccess) }
         #expect(
             eventually {
-                Files.size(testDir("data") + "/member/tree.db") + Files.size(testDir("data") + "/member/tree.db-wal") > 18 << 20
+                Files.size(testDir("data") + "/member/tree.db") + Files.size(testDir("data") + "/member/tree.db-wal")
+                    > 18 << 20
             })
         #expect(try client.request("DELETE", "/v2/keys/burst?recursive=true").isSuccess)
         // Push the events that refer to the values out of the history. The crash may come before the last put.
@@ -81,7 +86,8 @@ struct SpaceReclamationTests {
 
     /// With a short history, the WAL file stays smaller than the size at which it is checkpointed.
     @Test(
-        "Space is reclaimed without data loss even if another process immediately takes the freed space", arguments: [10, 1000])
+        "Space is reclaimed without data loss even if another process immediately takes the freed space",
+        arguments: [10, 1000])
     func vacuumCompletesOnDiskThatStaysFull(maxV2Events: Int) throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 180)
@@ -91,7 +97,8 @@ struct SpaceReclamationTests {
         let value = String(repeating: "v", count: 1 << 16)
         for number in 0..<600 { #expect(try client.putWithoutEcho("/burst/\(number)", value).isSuccess) }
         let tree = disk.path + "/data/member/tree.db"
-        // On a disk that stays full, the file cannot grow by a checkpoint and the deletion cannot be flushed, so wait for both.
+        // On a disk that stays full, the file cannot grow by a checkpoint and the deletion cannot be flushed, so wait
+        // for both.
         try #require(eventually(within: 120) { Files.size(tree + "-wal") == 0 && Files.size(tree) > 600 << 16 })
         #expect(try client.request("DELETE", "/v2/keys/burst?recursive=true").isSuccess)
         // Push the events that refer to the values out of the history.

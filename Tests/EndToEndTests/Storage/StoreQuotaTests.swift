@@ -61,7 +61,8 @@ struct StoreQuotaTests {
         #expect(try client.put("/after", "1") == nil)
         let status = try #require(try client.call("maintenance/status", [:]))
         let disarm = [
-            "action": "DEACTIVATE", "memberID": "\((status["header"] as? [String: Any])?["member_id"] ?? "")", "alarm": "NOSPACE",
+            "action": "DEACTIVATE", "memberID": "\((status["header"] as? [String: Any])?["member_id"] ?? "")",
+            "alarm": "NOSPACE",
         ]
         #expect(try client.call("maintenance/alarm", disarm) != nil)
         #expect(try client.put("/after", "1") != nil)

@@ -19,8 +19,9 @@ struct WALDirectoryTests {
     private func flags(_ walDirectory: String?) -> [String] { walDirectory.map { ["--wal-dir", $0] } ?? [] }
 
     /// Starts a member, requires the keys of `expected`, writes `key`, and kills the member.
-    private func run(_ directory: String, _ walDirectory: String?, expecting expected: [String] = [], writing key: String) throws
-    {
+    private func run(
+        _ directory: String, _ walDirectory: String?, expecting expected: [String] = [], writing key: String
+    ) throws {
         let server = try Server(directory, flags: flags(walDirectory))
         #expect(try server.files().files.keys.sorted() == expected.sorted())
         try #require(try server.client().put(key, "v").isSuccess)
@@ -47,7 +48,8 @@ struct WALDirectoryTests {
         #expect(Set(Files.names(wal)).isSuperset(of: ["log.db", "log.db-wal", "log.db.end", "lost+found"]))
         try shell("test -z \"$(find wal/log.db wal/log.db-wal -perm /077)\"")
         #expect(Files.names(data + "/member").filter { $0.hasPrefix("log.db") } == ["log.db"])
-        #expect(try Program.sqlite3(data + "/member/log.db", "SELECT count(*) FROM log WHERE path = '/a'").text == "1\n")
+        #expect(
+            try Program.sqlite3(data + "/member/log.db", "SELECT count(*) FROM log WHERE path = '/a'").text == "1\n")
         for words in [["check"], ["status"], ["log"]] {
             let run = try Run(Program.offlineTool, words + [data])
             #expect(run.succeeded, "\(run.text)")
@@ -153,7 +155,8 @@ struct WALDirectoryTests {
         try run(data, data + inner, expecting: ["/a"], writing: "/b")
     }
 
-    @Test("A rebuilt directory takes the WAL directory once the old log is set aside", arguments: ["compact", "replay"])
+    @Test(
+        "A rebuilt directory takes the WAL directory once the old log is set aside", arguments: ["compact", "replay"])
     func rebuiltDirectoryReplacesTheOld(command: String) throws {
         try run(data, wal, writing: "/a")
         #expect(try Program.etcliteutl(command, data, "--into", testDir("new")).succeeded)
@@ -226,7 +229,8 @@ struct WALDirectoryTests {
         }
         try #require(isCompacted && eventually { (try? cluster.leader().client().put("/last", "v").isSuccess) == true })
         func awaitLastKey() throws {
-            try #require(eventually(within: 60) { (try? lagging.client().get("/last").isSuccess) == true }, "\(lagging.log)")
+            try #require(
+                eventually(within: 60) { (try? lagging.client().get("/last").isSuccess) == true }, "\(lagging.log)")
         }
         try lagging.start()
         try awaitLastKey()
@@ -238,6 +242,8 @@ struct WALDirectoryTests {
         lagging.flags.append("--force-new-cluster")
         try lagging.start()
         try awaitLastKey()
-        #expect(try lagging.client().put("/alone", "v").isSuccess && !Files.exists(lagging.directory + "/member/log.db-wal"))
+        #expect(
+            try lagging.client().put("/alone", "v").isSuccess && !Files.exists(lagging.directory + "/member/log.db-wal")
+        )
     }
 }

@@ -11,18 +11,22 @@ struct BrowserView {
     init(_ source: String, _ flags: [String] = [], in testDir: TestDirectory) throws {
         let child = try Child(Program.offlineTool, ["ui", source] + flags, output: testDir("ui.log"))
         _ = eventually { child.text.contains("Ctrl-C") || child.termination != nil }
-        let match = try #require(child.text.firstMatch(of: #/http://127\.0\.0\.1:(\d+)/([0-9a-f]{32})/\n/#), "\(child.text)")
+        let match = try #require(
+            child.text.firstMatch(of: #/http://127\.0\.0\.1:(\d+)/([0-9a-f]{32})/\n/#), "\(child.text)")
         self.child = child
         self.testDir = testDir
         port = try #require(UInt16(match.1))
         token = String(match.2)
     }
 
-    func request(_ path: String) throws -> HTTPClient.Response { try HTTPClient(port: port).request("GET", "/\(token)/\(path)") }
+    func request(_ path: String) throws -> HTTPClient.Response {
+        try HTTPClient(port: port).request("GET", "/\(token)/\(path)")
+    }
 
     func query(_ path: String) throws -> [String: Any] {
         let response = try request("api/" + path)
-        return try #require(try? JSONSerialization.jsonObject(with: Data(response.body)) as? [String: Any], "\(response.text)")
+        return try #require(
+            try? JSONSerialization.jsonObject(with: Data(response.body)) as? [String: Any], "\(response.text)")
     }
 
     /// One field of each item of a list, from all of its pages.

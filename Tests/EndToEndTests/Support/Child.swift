@@ -34,7 +34,8 @@ final class Child: Sendable {
     }
 
     /// - Parameters:
-    ///   - environment: Added to the environment of the test process, after removing every variable that configures the server.
+    ///   - environment: Added to the environment of the test process, after removing every variable that configures the
+    ///     server.
     ///   - output: The path of the output file, which is created or truncated.
     init(
         _ program: String, _ arguments: [String], environment: [String: String] = [:], output: String
@@ -146,7 +147,8 @@ enum Program {
     /// Looks in `ETCLITE_BIN` if it is set, otherwise in the directory of the test executable.
     private static func path(_ name: String) -> String {
         if let directory = ProcessInfo.processInfo.environment["ETCLITE_BIN"] { return directory + "/" + name }
-        let tests = (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")) ?? CommandLine.arguments[0]
+        let tests =
+            (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")) ?? CommandLine.arguments[0]
         return URL(fileURLWithPath: tests).deletingLastPathComponent().path + "/" + name
     }
 

@@ -22,7 +22,9 @@ final class ConcurrentRequests: @unchecked Sendable {
     }
 
     func awaitResponses(within seconds: Double) throws -> [(String, HTTPClient.Response)] {
-        guard group.wait(timeout: .now() + seconds) == .success else { throw Failure("timed out waiting for responses") }
+        guard group.wait(timeout: .now() + seconds) == .success else {
+            throw Failure("timed out waiting for responses")
+        }
         return try lock.withLock {
             guard failures.isEmpty else { throw Failure("\(failures)") }
             return responses.sorted { $0.key < $1.key }

@@ -24,12 +24,14 @@ final class ControlPlane {
     private var controllers: Child?
 
     /// - Parameter ports: The client ports of the etclite members.
-    init(in testDir: TestDirectory, store ports: [UInt16], flags: [String] = [], startsControllers: Bool = true) throws {
+    init(in testDir: TestDirectory, store ports: [UInt16], flags: [String] = [], startsControllers: Bool = true) throws
+    {
         directory = testDir("kubernetes")
         configuration = directory + "/kubectl.yml"
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         try TestAuthority().issue("tokens").write(to: directory, as: "tokens")
-        try "secret,admin,admin,system:masters\n".write(toFile: directory + "/users.csv", atomically: true, encoding: .utf8)
+        try "secret,admin,admin,system:masters\n".write(
+            toFile: directory + "/users.csv", atomically: true, encoding: .utf8)
         let port = try Ports.free()
         try """
         apiVersion: v1
@@ -43,7 +45,8 @@ final class ControlPlane {
         let key = directory + "/tokens-key.pem"
         arguments =
             [
-                "--etcd-servers=" + ports.map { "http://127.0.0.1:\($0)" }.joined(separator: ","), "--bind-address=127.0.0.1",
+                "--etcd-servers=" + ports.map { "http://127.0.0.1:\($0)" }.joined(separator: ","),
+                "--bind-address=127.0.0.1",
                 "--secure-port=\(port)",
                 "--cert-dir=\(directory)", "--service-cluster-ip-range=10.0.0.0/24",
                 "--service-account-issuer=https://kubernetes.default",
@@ -73,14 +76,18 @@ final class ControlPlane {
     }
 
     private func awaitReady() throws {
-        guard try eventually(within: 240, pause: Self.pollSeconds, { try kubectl("get", "--raw", "/readyz").text == "ok" }) else {
+        guard
+            try eventually(
+                within: 240, pause: Self.pollSeconds, { try kubectl("get", "--raw", "/readyz").text == "ok" })
+        else {
             throw Failure("kube-apiserver is not ready: \(log)")
         }
     }
 
     func restartServer(adding flags: [String]) throws {
         server.kill()
-        server = try Child(Self.binDirectory + "kube-apiserver", arguments + flags, output: directory + "/restarted.log")
+        server = try Child(
+            Self.binDirectory + "kube-apiserver", arguments + flags, output: directory + "/restarted.log")
         try awaitReady()
     }
 
@@ -93,13 +100,15 @@ final class ControlPlane {
 
     func kubectl(_ arguments: [String]) throws -> Run {
         try Run(
-            Self.binDirectory + "kubectl", ["--kubeconfig", configuration, "--request-timeout=60s"] + arguments, seconds: 120)
+            Self.binDirectory + "kubectl", ["--kubeconfig", configuration, "--request-timeout=60s"] + arguments,
+            seconds: 120)
     }
 
     /// The output of `kubectl get -o name`, one element per object.
     func names(_ arguments: String...) throws -> [String] {
         let run = try Run(
-            Self.binDirectory + "kubectl", ["--kubeconfig", configuration, "get", "-o", "name"] + arguments, seconds: 120)
+            Self.binDirectory + "kubectl", ["--kubeconfig", configuration, "get", "-o", "name"] + arguments,
+            seconds: 120)
         guard run.succeeded else { throw Failure("\(arguments): \(run.text)\n\(log)") }
         return run.text.split(separator: "\n").map(String.init)
     }

@@ -32,18 +32,23 @@ final class EncryptedMember {
     var log: String { child?.text ?? "" }
 
     func trust(_ authorities: TestAuthority...) throws {
-        try authorities.map(\.certificate).joined().write(toFile: certificates + "/ca.pem", atomically: true, encoding: .utf8)
+        try authorities.map(\.certificate).joined().write(
+            toFile: certificates + "/ca.pem", atomically: true, encoding: .utf8)
     }
 
     func certify(by authority: TestAuthority) throws {
         try authority.issue(name, hosts: ["localhost", "127.0.0.1"]).write(to: certificates, as: "member")
     }
 
-    /// The flags for the member's key pair and trusted CA: for the client port, or for the peer port with the prefix `peer-`.
+    /// The flags for the member's key pair and trusted CA: for the client port, or for the peer port with the prefix
+    /// `peer-`.
     func tlsFlags(_ prefix: String = "", requiresCertificate: Bool = true) -> [String] {
         [
-            "--\(prefix)cert-file", certificates + "/member.pem", "--\(prefix)key-file", certificates + "/member-key.pem",
-        ] + (requiresCertificate ? ["--\(prefix)trusted-ca-file", certificates + "/ca.pem", "--\(prefix)client-cert-auth"] : [])
+            "--\(prefix)cert-file", certificates + "/member.pem", "--\(prefix)key-file",
+            certificates + "/member-key.pem",
+        ]
+            + (requiresCertificate
+                ? ["--\(prefix)trusted-ca-file", certificates + "/ca.pem", "--\(prefix)client-cert-auth"] : [])
     }
 
     func spawn() throws {
@@ -52,7 +57,8 @@ final class EncryptedMember {
             [
                 "--name", name, "--data-dir", directory, "--listen-client-urls", url, "--advertise-client-urls", url,
                 "--listen-peer-urls",
-                "https://127.0.0.1:\(peerPort)", "--initial-advertise-peer-urls", peerURL, "--initial-cluster", initialCluster,
+                "https://127.0.0.1:\(peerPort)", "--initial-advertise-peer-urls", peerURL, "--initial-cluster",
+                initialCluster,
             ] + flags, output: directory + ".log")
     }
 
@@ -69,7 +75,9 @@ final class EncryptedMember {
     }
 
     func awaitLog(_ text: String, within seconds: Double = 20) throws {
-        guard eventually(within: seconds, { log.contains(text) }) else { throw Failure("\(name) did not log '\(text)': \(log)") }
+        guard eventually(within: seconds, { log.contains(text) }) else {
+            throw Failure("\(name) did not log '\(text)': \(log)")
+        }
     }
 
     func stop() throws {
@@ -78,11 +86,15 @@ final class EncryptedMember {
     }
 
     /// Runs `curl` against this member, trusting its CA and presenting the client certificate `pair` unless it is nil.
-    func curl(_ path: String, _ arguments: [String] = [], as pair: String? = "member", in other: String? = nil) throws -> Run {
+    func curl(_ path: String, _ arguments: [String] = [], as pair: String? = "member", in other: String? = nil) throws
+        -> Run
+    {
         let directory = other ?? certificates
-        let certificateFlags = pair.map { ["--cert", "\(directory)/\($0).pem", "--key", "\(directory)/\($0)-key.pem"] } ?? []
+        let certificateFlags =
+            pair.map { ["--cert", "\(directory)/\($0).pem", "--key", "\(directory)/\($0)-key.pem"] } ?? []
         return try Run(
-            "curl", ["-sS", "-m", "20", "--cacert", directory + "/ca.pem"] + certificateFlags + arguments + [url + path],
+            "curl",
+            ["-sS", "-m", "20", "--cacert", directory + "/ca.pem"] + certificateFlags + arguments + [url + path],
             seconds: 40)
     }
 }

@@ -11,8 +11,8 @@ enum ExternalEdit {
         try connection.execute(sql)
     }
 
-    /// Makes `tree.db` writable for the shell by lowering the write version in its header for the duration of the edit. The
-    /// changed pages are left without checksums.
+    /// Makes `tree.db` writable for the shell by lowering the write version in its header for the duration of the edit.
+    /// The changed pages are left without checksums.
     static func runWithoutChecksums(_ sql: String, on path: String) throws {
         try #require(try Program.sqlite3(path, "PRAGMA wal_checkpoint(TRUNCATE)").succeeded)
         try Files.overwrite(path, at: 18, [2])

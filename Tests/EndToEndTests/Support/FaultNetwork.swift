@@ -3,8 +3,9 @@ import Synchronization
 
 /// TCP proxies in front of the members' peer ports that inject faults: dropped connections, stalls and delays.
 ///
-/// A member sends its messages on connections that it dials, and receives only acknowledgements on them. A fault from one member
-/// to another therefore applies to the connections that the first one dialed, and to the reverse connections that the second one did.
+/// A member sends its messages on connections that it dials, and receives only acknowledgements on them. A fault from
+/// one member to another therefore applies to the connections that the first one dialed, and to the reverse connections
+/// that the second one did.
 final class FaultNetwork: Sendable {
     enum Fault: Equatable, Sendable {
         /// Existing connections are closed, and new ones are closed immediately.
@@ -71,7 +72,9 @@ final class FaultNetwork: Sendable {
         state.withLock { $0.faults[MemberPair(from: from, to: to)] = fault }
         if fault == .cut {
             let all = connections.withLock { Array($0.values) }
-            for connection in all where direction(of: connection) == MemberPair(from: from, to: to) { connection.close() }
+            for connection in all where direction(of: connection) == MemberPair(from: from, to: to) {
+                connection.close()
+            }
         }
     }
 
@@ -116,7 +119,8 @@ final class FaultNetwork: Sendable {
 
     private func direction(of connection: ProxiedConnection) -> MemberPair? {
         guard let dialer = name(of: connection) else { return nil }
-        return connection.isReverse ? MemberPair(from: connection.to, to: dialer) : MemberPair(from: dialer, to: connection.to)
+        return connection.isReverse
+            ? MemberPair(from: connection.to, to: dialer) : MemberPair(from: dialer, to: connection.to)
     }
 
     private func fault(of connection: ProxiedConnection) -> Fault? {
@@ -133,8 +137,8 @@ private final class WeakNetwork: @unchecked Sendable {
     init(_ value: FaultNetwork) { self.value = value }
 }
 
-/// `@unchecked Sendable`: one thread sends, one receives, and any thread may call `shutDown`. The descriptor is closed when the
-/// last reference is released.
+/// `@unchecked Sendable`: one thread sends, one receives, and any thread may call `shutDown`. The descriptor is closed
+/// when the last reference is released.
 private final class SharedSocket: @unchecked Sendable {
     let socket: Socket
 
@@ -187,7 +191,7 @@ private final class ProxiedConnection: Sendable {
         state.withLock {
             $0.dialerID = id
             $0.isReverse = isReverse
-         }
+        }
         if id != nil, fault() == .httpOnly {
             try? downstream.socket.send(Array("HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n".utf8))
             return
@@ -229,8 +233,8 @@ private final class ProxiedConnection: Sendable {
         return fault() != .cut && !isClosed && (try? target.socket.send(bytes)) != nil
     }
 
-    /// Extracts the member ID from the handshake. It follows the preface (16 bytes), the frame header (8), kind, version and
-    /// purpose (3), and the cluster ID (8).
+    /// Extracts the member ID from the handshake. It follows the preface (16 bytes), the frame header (8), kind,
+    /// version and purpose (3), and the cluster ID (8).
     private static func dialerID(_ bytes: [UInt8]) -> UInt64? {
         let offset = 16 + 8 + 3 + 8
         guard bytes.count >= offset + 8, bytes.starts(with: Array("ETCLITE/PEER/1\r\n".utf8)) else { return nil }

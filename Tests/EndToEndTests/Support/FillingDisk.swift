@@ -1,8 +1,8 @@
 import Foundation
 import Testing
 
-/// Simulates a disk that becomes full at an exact step of the server, which `SmallDisk` cannot do. From then on every write to
-/// the member's files fails, including overwrites, as on a copy-on-write file system.
+/// Simulates a disk that becomes full at an exact step of the server, which `SmallDisk` cannot do. From then on every
+/// write to the member's files fails, including overwrites, as on a copy-on-write file system.
 struct FillingDisk {
     /// The environment to start the server with.
     let environment: [String: String]
@@ -14,7 +14,8 @@ struct FillingDisk {
     ///   - steps: The number of steps that succeed before the disk becomes full.
     init(at file: String, after steps: Int = 0, in testDir: TestDirectory) throws {
         try Files.write(Array(Self.shim.utf8), to: testDir("filling.c"))
-        let compiled = try Run("clang", ["-shared", "-fPIC", "-o", testDir("filling.so"), testDir("filling.c"), "-ldl"])
+        let compiled = try Run(
+            "clang", ["-shared", "-fPIC", "-o", testDir("filling.so"), testDir("filling.c"), "-ldl"])
         guard compiled.succeeded else { throw Failure(compiled.text) }
         armedMarker = testDir("armed")
         fullMarker = testDir("full")
@@ -71,8 +72,8 @@ struct FillingDisk {
 }
 
 extension FillingDisk {
-    /// Writes until the server logs that the disk is full, then frees the space. The same process, or with `isKilled` its
-    /// successor after `kill -9`, must resume with every acknowledged write intact.
+    /// Writes until the server logs that the disk is full, then frees the space. The same process, or with `isKilled`
+    /// its successor after `kill -9`, must resume with every acknowledged write intact.
     func expectRecovery(of server: Server, _ ledger: Ledger, isKilled: Bool, whileFull: () throws -> Void = {}) throws {
         try arm()
         let load = Load(
@@ -89,7 +90,9 @@ extension FillingDisk {
         freeSpace()
         try load.stop()
         if isKilled { try server.restart() }
-        #expect(try eventually(within: 60) { try server.client().put("/room", "1").isSuccess }, "\(server.log.suffix(1000))")
+        #expect(
+            try eventually(within: 60) { try server.client().put("/room", "1").isSuccess }, "\(server.log.suffix(1000))"
+        )
         try ledger.expectNoViolations(on: server)
 
         server.kill()

@@ -7,7 +7,8 @@ import SwiftProtobuf
 
 /// Puts large values through gRPC, for tests that only need the bytes in the store.
 ///
-/// An unoptimized server takes about a second of CPU time to decode a megabyte of JSON, and a small part of that for gRPC.
+/// An unoptimized server takes about a second of CPU time to decode a megabyte of JSON, and a small part of that for
+/// gRPC.
 struct GRPCWriter {
     let port: UInt16
     var timeoutSeconds = 60

@@ -48,7 +48,7 @@ final class HTTPClient {
         init(type: String, text: String) {
             self.type = type
             self.text = text
-         }
+        }
 
         init(_ form: [String: String]) {
             let fields = form.map { "\($0.key)=\(HTTPClient.escape($0.value))" }
@@ -78,7 +78,8 @@ final class HTTPClient {
         try request("PUT", "/v2/keys" + key, more.merging(["value": value]) { $1 })
     }
 
-    /// Sets a key without getting the new and the previous value back. An unoptimized build is slow to encode large values.
+    /// Sets a key without getting the new and the previous value back. An unoptimized build is slow to encode large
+    /// values.
     func putWithoutEcho(_ key: String, _ value: String) throws -> Response {
         try request("PUT", "/v2/keys" + key + "?noValueOnSuccess=true", ["value": value])
     }
@@ -185,7 +186,9 @@ final class HTTPClient {
     }
 
     private func receiveMore() throws {
-        guard let bytes = try socket?.receive(), !bytes.isEmpty else { throw Failure("the server closed the connection") }
+        guard let bytes = try socket?.receive(), !bytes.isEmpty else {
+            throw Failure("the server closed the connection")
+        }
         buffer += bytes
     }
 
@@ -213,7 +216,9 @@ struct KeysResponseBody: Decodable {
         var all: [Node] { [self] + (nodes ?? []).flatMap(\.all) }
         /// The file nodes in this subtree, by key.
         var files: [String: Node] {
-            Dictionary(all.filter { $0.dir != true }.compactMap { node in node.key.map { ($0, node) } }) { first, _ in first }
+            Dictionary(all.filter { $0.dir != true }.compactMap { node in node.key.map { ($0, node) } }) { first, _ in
+                first
+            }
         }
     }
 

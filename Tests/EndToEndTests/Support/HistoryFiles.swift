@@ -13,7 +13,9 @@ struct HistoryFiles {
     }
 
     private var names: [String] { Files.names(path) }
-    var closed: [String] { names.filter { $0.hasPrefix("log-") && $0.contains(/\.db(\.zst)?$/) && !$0.contains("open") } }
+    var closed: [String] {
+        names.filter { $0.hasPrefix("log-") && $0.contains(/\.db(\.zst)?$/) && !$0.contains("open") }
+    }
     var open: [String] { names.filter { $0.contains("open") && $0.hasSuffix(".db") } }
     var bases: [String] { names.filter { $0.hasPrefix("base-") && $0.contains(/\.db(\.zst)?$/) } }
     var bytes: Int { names.reduce(0) { $0 + Files.size(path + "/" + $1) } }
@@ -30,7 +32,8 @@ struct HistoryFiles {
 
     /// Whether the bytes of any file contain the text.
     func contains(_ text: String) -> Bool {
-        // A running server renames a segment when it closes it, so a miss counts only if the listing has not changed meanwhile.
+        // A running server renames a segment when it closes it, so a miss counts only if the listing has not changed
+        // meanwhile.
         while true {
             let listed = names
             let isFound = listed.contains {
@@ -58,7 +61,9 @@ extension HTTPClient {
     /// Waits until everything that the member has applied can be restored from a destination, `dir` or `command`.
     func awaitArchived(_ destination: String = "dir", sourceLocation: SourceLocation = #_sourceLocation) throws {
         let applied = try #require(try metric("etcd_server_proposals_applied_total"), sourceLocation: sourceLocation)
-        func archive(_ name: String) throws -> Double? { try metric("etclite_archive_\(name){destination=\"\(destination)\"}") }
+        func archive(_ name: String) throws -> Double? {
+            try metric("etclite_archive_\(name){destination=\"\(destination)\"}")
+        }
         let isArchived = try eventually(pause: 0.2) {
             try archive("newest_index") ?? 0 >= applied && archive("restorable") == 1
         }

@@ -6,7 +6,8 @@ struct InspectOutput {
     let objects: [[String: Any]]
 
     init(port: UInt16, _ arguments: [String]) throws {
-        run = try Run(Program.client, ["--endpoints", "127.0.0.1:\(port)", "--command-timeout", "60s", "-w", "json"] + arguments)
+        run = try Run(
+            Program.client, ["--endpoints", "127.0.0.1:\(port)", "--command-timeout", "60s", "-w", "json"] + arguments)
         objects = try run.text.split(separator: "\n").filter { $0.hasPrefix("{") }.compactMap {
             try JSONSerialization.jsonObject(with: Data($0.utf8)) as? [String: Any]
         }

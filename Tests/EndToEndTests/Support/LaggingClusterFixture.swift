@@ -2,7 +2,8 @@ import Foundation
 import Synchronization
 
 /// A three-member cluster whose member `c` was killed before many writes, so that the others have compacted the log
-/// entries it needs. Built once and copied for each test. Only one copy can run at a time, because all copies use the same ports.
+/// entries it needs. Built once and copied for each test. Only one copy can run at a time, because all copies use the
+/// same ports.
 final class LaggingClusterFixture {
     private let testDir: TestDirectory
     let cluster: LocalCluster
@@ -11,14 +12,16 @@ final class LaggingClusterFixture {
     private nonisolated(unsafe) static var cached: LaggingClusterFixture?
     private static let lock = Mutex<Void>(())
 
-    /// Exceeds the number of entries that members retain after log compaction, and fills the event history, which gives the
-    /// snapshot its size.
+    /// Exceeds the number of entries that members retain after log compaction, and fills the event history, which gives
+    /// the snapshot its size.
     private static let writes = LogRetention.entries + 1200
 
     /// Restores the data directories, with all members stopped and no network faults.
     static func freshCopy() throws -> (cluster: LocalCluster, ledger: Ledger) {
         try lock.withLock { _ in
-            if cached == nil { atexit { LaggingClusterFixture.lock.withLock { _ in LaggingClusterFixture.cached = nil } } }
+            if cached == nil {
+                atexit { LaggingClusterFixture.lock.withLock { _ in LaggingClusterFixture.cached = nil } }
+            }
             let sample = try cached ?? LaggingClusterFixture()
             cached = sample
             for member in sample.cluster.members {
@@ -45,8 +48,8 @@ final class LaggingClusterFixture {
         _ = eventually { ledger.acknowledged > 60 }
         try first.stop()
         let lagging = try cluster["c"]
-        // Killing the member leaves its latest state in the WAL files. Installing a snapshot must not pair the old `tree.db` WAL
-        // with the new file.
+        // Killing the member leaves its latest state in the WAL files. Installing a snapshot must not pair the old
+        // `tree.db` WAL with the new file.
         lagging.kill()
         // The log also has a few entries that are not writes.
         let missedIndex = ledger.acknowledged + 100
@@ -59,7 +62,8 @@ final class LaggingClusterFixture {
         }
         try load.stop()
         guard isCompacted else {
-            throw Failure("no compaction in \(ledger.acknowledged) writes: \(cluster.members.map(\.log).joined(separator: "\n"))")
+            throw Failure(
+                "no compaction in \(ledger.acknowledged) writes: \(cluster.members.map(\.log).joined(separator: "\n"))")
         }
         ledgerSnapshot = ledger.snapshot
         print("a lagging member: \(ledger.acknowledged) writes in \(Int(monotonicSeconds - start)) s")

@@ -11,8 +11,8 @@ protocol KeyReader {
 
 /// Records the writes that clients sent and the responses they received, to verify a server's state after a crash.
 ///
-/// Each key has one writer, which waits for each response. A key must therefore hold the last acknowledged value, or a value that
-/// was sent later and never acknowledged.
+/// Each key has one writer, which waits for each response. A key must therefore hold the last acknowledged value, or a
+/// value that was sent later and never acknowledged.
 final class Ledger: Sendable {
     struct WrittenKey: Sendable {
         var value: String?
@@ -77,7 +77,8 @@ final class Ledger: Sendable {
         }
     }
 
-    private func acknowledge(_ response: HTTPClient.Response, _ update: (inout Snapshot, KeysResponseBody.Node) -> Void) {
+    private func acknowledge(_ response: HTTPClient.Response, _ update: (inout Snapshot, KeysResponseBody.Node) -> Void)
+    {
         let body = try? response.decodeBody()
         state.withLock { state in
             guard response.isSuccess, let node = body?.node, let index = node.modifiedIndex else {
@@ -99,7 +100,9 @@ final class Ledger: Sendable {
         let queued = Dictionary(queues) { first, _ in first }
         return state.withLock { state in
             var violations = state.violations
-            if index < state.highestIndex { violations.append("the index went back from \(state.highestIndex) to \(index)") }
+            if index < state.highestIndex {
+                violations.append("the index went back from \(state.highestIndex) to \(index)")
+            }
             for (key, written) in state.written.sorted(by: { $0.key < $1.key }) {
                 let found = files[key]
                 if let value = found?.value, written.unacknowledged.contains(value) {
@@ -110,10 +113,13 @@ final class Ledger: Sendable {
                     violations.append(
                         "\(key): \(written.value ?? "nothing") was acknowledged, found \(found?.value ?? "nothing")")
                 } else if written.value != nil, found?.modifiedIndex != written.index {
-                    violations.append("\(key) was acknowledged at \(written.index), found at \(found?.modifiedIndex ?? 0)")
+                    violations.append(
+                        "\(key) was acknowledged at \(written.index), found at \(found?.modifiedIndex ?? 0)")
                 }
             }
-            for key in files.keys.sorted() where state.written[key] == nil { violations.append("\(key) was never written") }
+            for key in files.keys.sorted() where state.written[key] == nil {
+                violations.append("\(key) was never written")
+            }
             for (key, value) in state.posted where queued[key]?.value != value {
                 violations.append("\(key): \(value) was acknowledged, found \(queued[key]?.value ?? "nothing")")
             }
@@ -135,8 +141,8 @@ final class Ledger: Sendable {
     }
 }
 
-/// A load generator. Its writers run until the server dies or `stop` is called, and record every request and response in a
-/// ledger.
+/// A load generator. Its writers run until the server dies or `stop` is called, and record every request and response
+/// in a ledger.
 final class Load: Sendable {
     struct LoadSettings {
         var writers = 6
@@ -167,8 +173,9 @@ final class Load: Sendable {
 
     /// Starts writers that are spread over the members of one cluster.
     ///
-    /// An unacknowledged write may take effect at any later time: it may be in flight to a leader, or in the log of a future
-    /// leader. A persistent writer therefore never writes such a key again, because the ledger could not predict its value.
+    /// An unacknowledged write may take effect at any later time: it may be in flight to a leader, or in the log of a
+    /// future leader. A persistent writer therefore never writes such a key again, because the ledger could not predict
+    /// its value.
     init(on ports: [UInt16], _ ledger: Ledger, _ configuration: LoadSettings = LoadSettings()) {
         for writer in configuration.firstWriter..<configuration.firstWriter + configuration.writers {
             group.enter()
@@ -179,7 +186,8 @@ final class Load: Sendable {
         }
     }
 
-    /// Makes the writers pause after each write, for tests that need continuous writes but not many. Has no effect under soak.
+    /// Makes the writers pause after each write, for tests that need continuous writes but not many. Has no effect
+    /// under soak.
     func throttle(pauseSeconds: Double = 0.15) {
         guard !Soak.isEnabled else { return }
         pauseMicroseconds.withLock { $0 = UInt32(pauseSeconds * 1e6) }
@@ -198,7 +206,8 @@ final class Load: Sendable {
         var failures = 0
         while !isStopping.withLock({ $0 }) {
             number += 1
-            let padding = String(filledWith: "x", count: Int.random(in: 0...configuration.maxValueBytes, using: &generator))
+            let padding = String(
+                filledWith: "x", count: Int.random(in: 0...configuration.maxValueBytes, using: &generator))
             let value = "w\(writer).r\(configuration.round).n\(number).\(padding)"
             var isDone = false
             do {
@@ -227,7 +236,8 @@ final class Load: Sendable {
             usleep(20_000)
             guard configuration.isPersistent else { continue }
             failures += 1
-            client = HTTPClient(port: ports[(writer + failures) % ports.count], timeoutSeconds: configuration.timeoutSeconds)
+            client = HTTPClient(
+                port: ports[(writer + failures) % ports.count], timeoutSeconds: configuration.timeoutSeconds)
         }
     }
 }

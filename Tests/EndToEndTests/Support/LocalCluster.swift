@@ -23,7 +23,8 @@ final class LocalCluster {
         private let logPath: String
 
         fileprivate init(
-            _ name: String, in directory: String, logPath: String, port: UInt16, peerPort: UInt16, listenPeerPort: UInt16,
+            _ name: String, in directory: String, logPath: String, port: UInt16, peerPort: UInt16,
+            listenPeerPort: UInt16,
             _ flags: [String]
         ) {
             self.name = name
@@ -46,7 +47,8 @@ final class LocalCluster {
                 launcher + [
                     Program.server, "--name", name, "--data-dir", directory, "--listen-client-urls", client,
                     "--advertise-client-urls", client,
-                    "--listen-peer-urls", "http://127.0.0.1:\(listenPeerPort)", "--initial-advertise-peer-urls", peerURL,
+                    "--listen-peer-urls", "http://127.0.0.1:\(listenPeerPort)", "--initial-advertise-peer-urls",
+                    peerURL,
                     "--initial-cluster", initialCluster.joined(separator: ","),
                 ] + flags
             // A cluster covers both the host's default and several connection loops.
@@ -105,7 +107,9 @@ final class LocalCluster {
 
         /// The index up to which this process has compacted its log; 0 if it has not.
         var compactedIndex: Int {
-            guard let last = log.components(separatedBy: "cutting the log up to index ").dropFirst().last else { return 0 }
+            guard let last = log.components(separatedBy: "cutting the log up to index ").dropFirst().last else {
+                return 0
+            }
             return Int(last.prefix { $0.isNumber }) ?? 0
         }
 
@@ -157,13 +161,16 @@ final class LocalCluster {
         let listen = try Ports.free()
         let peer = try network.map { try $0.proxy(of: name, forwardingTo: listen) } ?? listen
         return Member(
-            name, in: directory, logPath: testDir(name + ".log"), port: try Ports.free(), peerPort: peer, listenPeerPort: listen,
+            name, in: directory, logPath: testDir(name + ".log"), port: try Ports.free(), peerPort: peer,
+            listenPeerPort: listen,
             ["--initial-cluster-token", token] + flags)
     }
 
     subscript(_ name: String) -> Member {
         get throws {
-            guard let member = members.first(where: { $0.name == name }) else { throw Failure("no member named \(name)") }
+            guard let member = members.first(where: { $0.name == name }) else {
+                throw Failure("no member named \(name)")
+            }
             return member
         }
     }
@@ -206,10 +213,12 @@ final class LocalCluster {
 
     // MARK: Membership changes
 
-    /// Adds a member with `POST /v2/members`, or a learner through the v3 API. Returns the new member, which is not started yet.
+    /// Adds a member with `POST /v2/members`, or a learner through the v3 API. Returns the new member, which is not
+    /// started yet.
     func add(_ name: String, by member: Member, flags: [String] = [], isLearner: Bool = false) throws -> Member {
         let new = try makeMember(name, testDir(name), flags + ["--initial-cluster-state", "existing"])
-        let (path, more, success) = isLearner ? ("/v3/cluster/member/add", ",\"isLearner\":true", 200) : ("/v2/members", "", 201)
+        let (path, more, success) =
+            isLearner ? ("/v3/cluster/member/add", ",\"isLearner\":true", 200) : ("/v2/members", "", 201)
         var response = HTTPClient.Response()
         // The request is rejected for five seconds after a member has connected.
         _ = try eventually(within: 20) {
@@ -219,7 +228,8 @@ final class LocalCluster {
         guard response.status == success else { throw Failure("member add: \(response.status) \(response.text)") }
         let all = members + [new]
         new.initialCluster = all.map { "\($0.name)=\($0.peerURL)" }
-        // A joining member exits if the first peer that answers, in the order of the URLs, still has an older member list.
+        // A joining member exits if the first peer that answers, in the order of the URLs, still has an older member
+        // list.
         if let asked = running.min(by: { $0.peerURL < $1.peerURL }) {
             let peer = HTTPClient(port: asked.listenPeerPort, timeoutSeconds: 5)
             _ = eventually(within: 20) {
@@ -251,7 +261,8 @@ final class LocalCluster {
         var violations: [String] = []
         for member in running {
             do {
-                // A member returns to service a few ticks after its fault has ended. One that does not fails the next read.
+                // A member returns to service a few ticks after its fault has ended. One that does not fails the next
+                // read.
                 _ = try eventually {
                     try ledger == nil || !member.client().get("/", "quorum=true").text.contains("out of service")
                 }

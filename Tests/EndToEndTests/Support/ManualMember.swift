@@ -26,31 +26,40 @@ final class ManualMember {
     func spawn(_ members: [ManualMember], state: String = "new", token: String = "loose", flags: [String] = []) throws {
         try spawn(
             flags: [
-                "--name", name, "--data-dir", directory, "--listen-client-urls", clientURL, "--advertise-client-urls", clientURL,
-                "--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL, "--initial-cluster-token", token,
+                "--name", name, "--data-dir", directory, "--listen-client-urls", clientURL, "--advertise-client-urls",
+                clientURL,
+                "--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL, "--initial-cluster-token",
+                token,
                 "--initial-cluster-state", state, "--initial-cluster",
                 members.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ","),
             ] + flags)
     }
 
     /// Starts the member with the given bootstrap flags, such as `--discovery`, without waiting.
-    func spawn(bootstrapFlags flags: [String], program: String = Program.server, environment: [String: String] = [:]) throws {
+    func spawn(bootstrapFlags flags: [String], program: String = Program.server, environment: [String: String] = [:])
+        throws
+    {
         try spawn(
             program: program, environment: environment,
             flags: [
-                "--name", name, "--data-dir", directory, "--listen-client-urls", clientURL, "--advertise-client-urls", clientURL,
+                "--name", name, "--data-dir", directory, "--listen-client-urls", clientURL, "--advertise-client-urls",
+                clientURL,
                 "--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL,
             ] + flags)
     }
 
     /// Waits until the log contains `text`.
     func awaitLog(_ text: String, within seconds: Double = 20) throws {
-        guard eventually(within: seconds, { log.contains(text) }) else { throw Failure("\(name) did not log '\(text)': \(log)") }
+        guard eventually(within: seconds, { log.contains(text) }) else {
+            throw Failure("\(name) did not log '\(text)': \(log)")
+        }
     }
 
     /// Starts the member with the flags of etcd 0.4.6, without waiting.
     func spawn(joining peers: [ManualMember]) throws {
-        var flags = ["-name", name, "-data-dir", directory, "-addr", "127.0.0.1:\(port)", "-peer-addr", "127.0.0.1:\(peerPort)"]
+        var flags = [
+            "-name", name, "-data-dir", directory, "-addr", "127.0.0.1:\(port)", "-peer-addr", "127.0.0.1:\(peerPort)",
+        ]
         if !peers.isEmpty { flags += ["-peers", peers.map { "127.0.0.1:\($0.peerPort)" }.joined(separator: ",")] }
         try spawn(flags: flags)
     }
@@ -78,9 +87,12 @@ final class ManualMember {
     func client() -> HTTPClient { HTTPClient(port: port) }
 
     /// The response body for a GET on the peer port; nil if the request fails.
-    func peerResponse(_ path: String) -> String? { try? HTTPClient(port: peerPort, timeoutSeconds: 2).request("GET", path).text }
+    func peerResponse(_ path: String) -> String? {
+        try? HTTPClient(port: peerPort, timeoutSeconds: 2).request("GET", path).text
+    }
 
-    /// Waits until this member's own list of members has the URL. It may learn of a change later than the member that made it.
+    /// Waits until this member's own list of members has the URL. It may learn of a change later than the member that
+    /// made it.
     func awaitListed(_ url: String) throws {
         guard eventually(within: 30, { peerResponse("/members")?.contains(url) == true }) else {
             throw Failure("\(name) does not list \(url): \(log)")
@@ -108,7 +120,8 @@ final class ManualMember {
         return found.id
     }
 
-    /// Runs `etclitectl` with API 2, retrying while the cluster rejects a membership change that follows another too closely.
+    /// Runs `etclitectl` with API 2, retrying while the cluster rejects a membership change that follows another too
+    /// closely.
     func ctl(_ words: String...) throws -> Run {
         var run: Run?
         _ = try eventually(within: 20) {

@@ -29,7 +29,8 @@ final class NetworkNamespace {
         nameServer = try spawn(
             "dnsmasq",
             [
-                "--keep-in-foreground", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--listen-address=127.0.0.1",
+                "--keep-in-foreground", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
+                "--listen-address=127.0.0.1",
                 "--bind-interfaces",
                 "--user=root", "--pid-file=", "--local=/test/", "--log-queries", "--log-facility=-",
             ] + records, output: testDir("dnsmasq.log"))

@@ -79,7 +79,9 @@ final class PatroniNode {
 
     /// Runs a query that returns a single value.
     func query(_ sql: String) throws -> String {
-        try Run((Self.binDirectory ?? "") + "/psql", ["-h", "127.0.0.1", "-p", "\(port)", "-U", "postgres", "-Atc", sql]).text
+        try Run(
+            (Self.binDirectory ?? "") + "/psql", ["-h", "127.0.0.1", "-p", "\(port)", "-U", "postgres", "-Atc", sql]
+        ).text
             .trimmingCharacters(in: .whitespacesAndNewlines)
     }
 

@@ -3,7 +3,8 @@ import Synchronization
 
 /// Allocates free TCP ports on 127.0.0.1, each only once, also among test processes that run at the same time.
 ///
-/// The ports are below the ephemeral range. Otherwise an outgoing connection could take the port of a server that is restarting.
+/// The ports are below the ephemeral range. Otherwise an outgoing connection could take the port of a server that is
+/// restarting.
 enum Ports {
     private static let blockSize = 100
     private static let blockStarts = Array(stride(from: 15_000, to: 32_000, by: blockSize))
@@ -30,8 +31,8 @@ enum Ports {
         return start..<start + blockSize
     }
 
-    /// Binds an abstract Unix socket (see unix(7)) and keeps it open. Like a port, its name is unique in the network namespace,
-    /// and the kernel releases it when the process exits.
+    /// Binds an abstract Unix socket (see unix(7)) and keeps it open. Like a port, its name is unique in the network
+    /// namespace, and the kernel releases it when the process exits.
     private static func lock(_ name: String) -> Bool {
         let descriptor = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
         guard descriptor >= 0 else { return false }
@@ -130,7 +131,9 @@ final class Socket {
         address.sin_port = port.bigEndian
         address.sin_addr.s_addr = UInt32(0x7f00_0001).bigEndian
         return withUnsafePointer(to: &address) { pointer in
-            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { body($0, socklen_t(MemoryLayout<sockaddr_in>.size)) }
+            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                body($0, socklen_t(MemoryLayout<sockaddr_in>.size))
+            }
         }
     }
 }

@@ -24,7 +24,8 @@ final class RevertFixture {
 
     /// The paths of the plans that reverts have left.
     func plans() throws -> [String] {
-        try FileManager.default.contentsOfDirectory(atPath: testDir(".")).filter { $0.hasPrefix("etclite-revert-") }.map {
+        try FileManager.default.contentsOfDirectory(atPath: testDir(".")).filter { $0.hasPrefix("etclite-revert-") }.map
+        {
             testDir($0)
         }
     }
@@ -44,19 +45,25 @@ final class RevertFixture {
 
     func startRevert(_ arguments: [String]) throws -> Child {
         try Child(
-            Program.client, ["revert"] + connection + arguments, environment: planEnvironment, output: testDir("revert.log"))
+            Program.client, ["revert"] + connection + arguments, environment: planEnvironment,
+            output: testDir("revert.log"))
     }
 
     /// Runs a revert, calls `atPrompt` once it asks, and then answers.
-    func revert(_ arguments: [String], command: String = "revert", answering answer: String, atPrompt: () throws -> Void = {})
+    func revert(
+        _ arguments: [String], command: String = "revert", answering answer: String, atPrompt: () throws -> Void = {}
+    )
         throws -> Child
     {
         let signal = testDir("answer-\(UUID().uuidString)")
         let script = #"(while [ ! -e "$0" ] && [ -d "${0%/*}" ]; do sleep 0.05; done; echo \#(answer)) | "$@""#
         let child = try Child(
-            "sh", ["-c", script, signal, Program.client, command] + connection + arguments, environment: planEnvironment,
+            "sh", ["-c", script, signal, Program.client, command] + connection + arguments,
+            environment: planEnvironment,
             output: signal + ".log")
-        guard eventually(within: 60, { child.text.contains("[y/N]") }) else { throw Failure("no question: \(child.text)") }
+        guard eventually(within: 60, { child.text.contains("[y/N]") }) else {
+            throw Failure("no question: \(child.text)")
+        }
         try atPrompt()
         try Files.write([], to: signal)
         guard child.wait(seconds: 60) != nil else { throw Failure("the revert does not end: \(child.text)") }
@@ -65,14 +72,18 @@ final class RevertFixture {
 
     /// Runs the command that an earlier revert printed for finishing it.
     func resume(from output: String) throws -> Run {
-        guard let match = output.firstMatch(of: /credentials and: etclitectl (revert .*)/) else { throw Failure(output) }
+        guard let match = output.firstMatch(of: /credentials and: etclitectl (revert .*)/) else {
+            throw Failure(output)
+        }
         return try Run(
             "sh", ["-c", "\"$0\" \(match.1) --yes --command-timeout 60s", Program.client], environment: planEnvironment)
     }
 
     /// The present log index.
     func index() throws -> String {
-        guard let index = try v3.call("maintenance/status", [:])?["raftAppliedIndex"] else { throw Failure("no status") }
+        guard let index = try v3.call("maintenance/status", [:])?["raftAppliedIndex"] else {
+            throw Failure("no status")
+        }
         return "\(index)"
     }
 

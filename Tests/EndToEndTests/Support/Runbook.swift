@@ -6,7 +6,9 @@ final class Runbook {
     private var visited: Set<String> = []
     private let testDir: TestDirectory
     /// The environment of the commands, in place of the document's example values.
-    var variables: [String: String] = ["ETCDCTL_API": "3", "ETCDCTL_COMMAND_TIMEOUT": "60s", "OWNER": "\(getuid()):\(getgid())"]
+    var variables: [String: String] = [
+        "ETCDCTL_API": "3", "ETCDCTL_COMMAND_TIMEOUT": "60s", "OWNER": "\(getuid()):\(getgid())",
+    ]
 
     init(_ name: String, in testDir: TestDirectory) throws {
         self.testDir = testDir
@@ -18,8 +20,9 @@ final class Runbook {
             } else if isInBlock {
                 guard !sections.isEmpty else { throw Failure("a command before the first section: \(line)") }
                 // A failed command ends the section, as `&&` requires.
-                sections[sections.count - 1].commands += line.replacing(" && systemctl", with: "\nsystemctl").components(
-                    separatedBy: "\n")
+                sections[sections.count - 1].commands += line.replacing(" && systemctl", with: "\nsystemctl")
+                    .components(
+                        separatedBy: "\n")
             } else if line.hasPrefix("## ") {
                 sections.append((String(line.dropFirst(3)), []))
             }
@@ -43,7 +46,8 @@ final class Runbook {
         variables.merge(more) { $1 }
         var environment = variables.merging(host?.runbookVariables ?? [:]) { $1 }
         let bin =
-            URL(fileURLWithPath: Program.server).deletingLastPathComponent().path + (variables["PATH"].map { ":" + $0 } ?? "")
+            URL(fileURLWithPath: Program.server).deletingLastPathComponent().path
+            + (variables["PATH"].map { ":" + $0 } ?? "")
         environment["PATH"] = "\(bin):\(ProcessInfo.processInfo.environment["PATH"] ?? "")"
         environment["no_proxy"] = "127.0.0.1"
         var output = ""
@@ -55,8 +59,11 @@ final class Runbook {
             case _ where command.contains("systemctl"): throw Failure("cannot simulate \(command)")
             default:
                 // With -u, an example value that the test has not replaced is an error.
-                let run = try Run("sh", ["-euc", "cd \"$0\"; echo y | { \(command)\n}", testDir.path], environment: environment)
-                guard run.succeeded else { throw Failure("\(command) ended with \(run.termination):\n\(output)\(run.text)") }
+                let run = try Run(
+                    "sh", ["-euc", "cd \"$0\"; echo y | { \(command)\n}", testDir.path], environment: environment)
+                guard run.succeeded else {
+                    throw Failure("\(command) ended with \(run.termination):\n\(output)\(run.text)")
+                }
                 output += run.text
             }
         }
@@ -75,7 +82,8 @@ extension LocalCluster.Member {
     /// Makes the member read its settings from a file, as the packaged service does.
     func useConfigurationFile(adding lines: [String] = []) throws {
         let settings = [
-            "name: \(name)", "data-dir: \(directory)", "listen-client-urls: \(clientURL)", "advertise-client-urls: \(clientURL)",
+            "name: \(name)", "data-dir: \(directory)", "listen-client-urls: \(clientURL)",
+            "advertise-client-urls: \(clientURL)",
             "listen-peer-urls: \(peerURL)", "initial-advertise-peer-urls: \(peerURL)",
             "initial-cluster: \(initialCluster.joined(separator: ","))", "initial-cluster-state: new",
         ]

@@ -2,7 +2,8 @@ import Foundation
 import Synchronization
 import TestSupport
 
-/// Data directories shared by many tests. Each is written once by a real server that is then killed, and copied for each test.
+/// Data directories shared by many tests. Each is written once by a real server that is then killed, and copied for
+/// each test.
 final class Sample: Sendable {
     private let testDir: TestDirectory
     private let ledgerSnapshot: Ledger.Snapshot
@@ -42,7 +43,9 @@ final class Sample: Sendable {
         ledgerSnapshot = ledger.snapshot
     }
 
-    private static func write(_ writes: Int, _ server: Server, _ ledger: Ledger, _ configuration: Load.LoadSettings) throws {
+    private static func write(_ writes: Int, _ server: Server, _ ledger: Ledger, _ configuration: Load.LoadSettings)
+        throws
+    {
         let target = ledger.acknowledged + writes
         let load = Load(on: server.port, ledger, configuration)
         _ = eventually(within: 180) { ledger.acknowledged >= target || server.child.termination != nil }
@@ -62,7 +65,9 @@ final class Sample: Sendable {
         for name in Files.names(directory + "/member") where name.hasSuffix(".db") || name.hasSuffix("-wal") {
             let path = directory + "/member/" + name
             var hasher = Hasher()
-            try Data(contentsOf: URL(fileURLWithPath: path), options: .alwaysMapped).withUnsafeBytes { hasher.combine(bytes: $0) }
+            try Data(contentsOf: URL(fileURLWithPath: path), options: .alwaysMapped).withUnsafeBytes {
+                hasher.combine(bytes: $0)
+            }
             result[name] = hasher.finalize() ^ Files.size(path)
         }
         return result

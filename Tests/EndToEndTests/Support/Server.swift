@@ -14,7 +14,9 @@ final class Server: KeyReader {
     static let startSeconds = 60.0
 
     /// Starts the server without waiting.
-    init(spawning directory: String, flags: [String] = [], environment: [String: String] = [:], port: UInt16? = nil) throws {
+    init(spawning directory: String, flags: [String] = [], environment: [String: String] = [:], port: UInt16? = nil)
+        throws
+    {
         self.directory = directory
         self.flags = flags
         self.port = try port ?? Ports.free()
@@ -24,7 +26,9 @@ final class Server: KeyReader {
     }
 
     /// Starts the server and waits until it serves clients.
-    convenience init(_ directory: String, flags: [String] = [], environment: [String: String] = [:], port: UInt16? = nil) throws {
+    convenience init(
+        _ directory: String, flags: [String] = [], environment: [String: String] = [:], port: UInt16? = nil
+    ) throws {
         try self.init(spawning: directory, flags: flags, environment: environment, port: port)
         try waitUntilReady()
     }
@@ -39,7 +43,8 @@ final class Server: KeyReader {
             Program.server,
             [
                 "--data-dir", directory, "--listen-client-urls", client, "--advertise-client-urls", client,
-                "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=\(peer)",
+                "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster",
+                "default=\(peer)",
             ] + flags, environment: environment, output: outputDirectory("server.log"))
     }
 

@@ -34,7 +34,8 @@ final class SmallDisk: Sendable {
         }
     }
 
-    /// Runs `body` while another thread refills the disk, so that a member cannot keep going on the space that it reclaims.
+    /// Runs `body` while another thread refills the disk, so that a member cannot keep going on the space that it
+    /// reclaims.
     func whileFull(_ name: String, _ body: () throws -> Void) throws {
         try fill(name)
         let isDone = Mutex(false)

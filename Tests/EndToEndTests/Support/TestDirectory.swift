@@ -28,7 +28,9 @@ enum Files {
         return Array(data)
     }
 
-    static func write(_ bytes: [UInt8], to path: String) throws { try Data(bytes).write(to: URL(fileURLWithPath: path)) }
+    static func write(_ bytes: [UInt8], to path: String) throws {
+        try Data(bytes).write(to: URL(fileURLWithPath: path))
+    }
 
     static func size(_ path: String) -> Int {
         (try? FileManager.default.attributesOfItem(atPath: path)[.size] as? Int) ?? 0
@@ -36,7 +38,8 @@ enum Files {
 
     /// Searches every byte of every file below `directory`, and returns the relative paths of those that have `text`.
     static func containing(_ text: String, below directory: String) throws -> [String] {
-        guard let paths = FileManager.default.enumerator(atPath: directory)?.allObjects as? [String], !paths.isEmpty else {
+        guard let paths = FileManager.default.enumerator(atPath: directory)?.allObjects as? [String], !paths.isEmpty
+        else {
             throw Failure("\(directory) has no files")
         }
         return paths.sorted().filter {

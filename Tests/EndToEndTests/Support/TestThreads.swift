@@ -1,8 +1,9 @@
 import Foundation
 import Testing
 
-/// Dedicated threads for tests that block on processes and sockets, so that they do not starve Swift's cooperative pool, which
-/// runs the tests of other targets. With two threads, one test can work while another waits, and timing stays meaningful.
+/// Dedicated threads for tests that block on processes and sockets, so that they do not starve Swift's cooperative
+/// pool, which runs the tests of other targets. With two threads, one test can work while another waits, and timing
+/// stays meaningful.
 ///
 /// `@unchecked Sendable`: `condition` guards `jobs`.
 final class TestThreads: TaskExecutor, @unchecked Sendable {

@@ -53,7 +53,8 @@ final class V3JSONClient {
         var end = Array(prefix.utf8)
         end[end.count - 1] += 1
         let response = try call(
-            "kv/range", ["key": Self.base64(prefix), "range_end": Data(end).base64EncodedString(), "revision": "\(revision)"])
+            "kv/range",
+            ["key": Self.base64(prefix), "range_end": Data(end).base64EncodedString(), "revision": "\(revision)"])
         guard let response, let now = Self.revision(response) else { throw Failure("the range request failed") }
         let states = (response["kvs"] as? [[String: Any]] ?? []).map { KeyState($0) }
         return (states, now)
@@ -69,9 +70,12 @@ final class V3JSONClient {
 extension V3JSONClient.KeyState {
     init(_ json: [String: Any]) {
         func text(_ field: String) -> String {
-            (json[field] as? String).flatMap { Data(base64Encoded: $0) }.map { String(decoding: $0, as: UTF8.self) } ?? ""
+            (json[field] as? String).flatMap { Data(base64Encoded: $0) }.map { String(decoding: $0, as: UTF8.self) }
+                ?? ""
         }
         func number(_ field: String) -> Int64 { json[field].flatMap { Int64("\($0)") } ?? 0 }
-        self.init(key: text("key"), value: text("value"), created: number("create_revision"), modified: number("mod_revision"))
+        self.init(
+            key: text("key"), value: text("value"), created: number("create_revision"), modified: number("mod_revision")
+        )
     }
 }

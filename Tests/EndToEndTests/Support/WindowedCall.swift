@@ -55,7 +55,7 @@ final class WindowedCall {
         if type == 1 {
             hasHeaders = true
             isEnded = header[4] & 1 == 1
-         }
+        }
         if type == 3 { isEnded = true }
         return type
     }

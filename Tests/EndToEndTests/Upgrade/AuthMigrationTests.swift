@@ -13,7 +13,8 @@ struct AuthMigrationTests {
         func run(_ command: String, as user: String? = nil) throws -> Run {
             let options = ["--endpoints", "127.0.0.1:\(port)", "--command-timeout", "60s", "--dial-timeout", "60s"]
             return try Run(
-                "etcdctl", options + (user.map { ["--user", $0] } ?? []) + command.split(separator: " ").map(String.init),
+                "etcdctl",
+                options + (user.map { ["--user", $0] } ?? []) + command.split(separator: " ").map(String.init),
                 environment: ["ETCDCTL_API": "3"])
         }
 
@@ -29,8 +30,10 @@ struct AuthMigrationTests {
             try require(
                 "user add root:r", "user grant-role root root", "user add app:p\u{e4}ss", "user add cert --no-password",
                 "user add gone:g", "role add app", "role grant-permission app readwrite /app/ --prefix",
-                "role grant-permission app read /shared", "role grant-permission app read /secret", "user grant-role app app",
-                "put /secret s", "put /app/a 1", "put /app/a 2", "del /app/a", "put /app/b 1", "compact 3", "auth enable")
+                "role grant-permission app read /shared", "role grant-permission app read /secret",
+                "user grant-role app app",
+                "put /secret s", "put /app/a 1", "put /app/a 2", "del /app/a", "put /app/b 1", "compact 3",
+                "auth enable")
             try require("role revoke-permission app /secret", "user delete gone", as: "root:r")
             try require("put /app/c 1", as: "app:p\u{e4}ss")
             for command in ["put /secret stolen", "auth disable", "user grant-role app root"] {
@@ -53,14 +56,17 @@ struct AuthMigrationTests {
             ]
             for (command, user, expected) in cases {
                 let text = try run(command, as: user).text
-                #expect(text.contains(expected), "\(command) as \(user ?? "nobody"): \(text)", sourceLocation: sourceLocation)
+                #expect(
+                    text.contains(expected), "\(command) as \(user ?? "nobody"): \(text)",
+                    sourceLocation: sourceLocation)
             }
         }
     }
 
     private static func start(_ etcd: ManualMember) throws {
         try etcd.spawn(
-            bootstrapFlags: ["--enable-v2", "--bcrypt-cost", "4", "--initial-cluster", "etcd=\(etcd.peerURL)"], program: "etcd")
+            bootstrapFlags: ["--enable-v2", "--bcrypt-cost", "4", "--initial-cluster", "etcd=\(etcd.peerURL)"],
+            program: "etcd")
         try etcd.awaitReady()
     }
 
@@ -96,7 +102,9 @@ struct AuthMigrationTests {
         try server.client().put("/v2key", "1")
         let client = Client(port: server.port)
         try client.setUp()
-        #expect(try client.run("snapshot save \(testDir("denied.db"))", as: "app:p\u{e4}ss").text.contains("permission denied"))
+        #expect(
+            try client.run("snapshot save \(testDir("denied.db"))", as: "app:p\u{e4}ss").text.contains(
+                "permission denied"))
         try client.require("snapshot save \(testDir("saved.db"))", as: "root:r")
         #expect(eventually { server.log.contains("the v2 keys are not included") }, "\(server.log)")
         let overJSON = try Run(

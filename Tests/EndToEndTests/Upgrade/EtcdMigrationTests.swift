@@ -4,7 +4,8 @@ import Testing
 /// Migration between etcd and etclite, which preserves indexes and revisions.
 @Suite("Migration from and to etcd", .blocking, .enabled(if: Program.isEtcd34("etcd"), "needs etcd 3.4"))
 struct EtcdMigrationTests {
-    /// Starts an etcd with a small snapshot count, so that some keys end up in its latest snapshot and some only in its WAL.
+    /// Starts an etcd with a small snapshot count, so that some keys end up in its latest snapshot and some only in its
+    /// WAL.
     private static func etcd(in testDir: TestDirectory) throws -> ManualMember {
         let etcd = try ManualMember("etcd", in: testDir)
         try start(etcd)
@@ -78,7 +79,9 @@ struct EtcdMigrationTests {
                 node.nodes = node.nodes?.map(withoutTTL)
                 return node
             }
-            nodes = try client.get("/", "recursive=true&sorted=true&quorum=true").decodeBody().node?.nodes?.map(withoutTTL) ?? []
+            nodes =
+                try client.get("/", "recursive=true&sorted=true&quorum=true").decodeBody().node?.nodes?.map(withoutTTL)
+                ?? []
             hidden = try client.get("/_hidden/a").decodeBody().node
             let found = try JSONDecoder().decode(
                 RangeBody.self,
@@ -111,10 +114,13 @@ struct EtcdMigrationTests {
         let server = try Server(testDir("new"))
         #expect(try State(server.client()) == before)
         // New indexes are higher than any that clients have seen.
-        #expect(try (index + 1...index + 10).contains(server.client().put("/next", "1").decodeBody().node?.modifiedIndex ?? 0))
+        #expect(
+            try (index + 1...index + 10).contains(
+                server.client().put("/next", "1").decodeBody().node?.modifiedIndex ?? 0))
         let lease = try server.client().request("POST", "/v3/lease/timetolive", json: #"{"ID":"77","keys":true}"#)
         #expect(
-            lease.text.contains(#""grantedTTL":"6000""#) && lease.text.contains(Data("/leased".utf8).base64EncodedString()),
+            lease.text.contains(#""grantedTTL":"6000""#)
+                && lease.text.contains(Data("/leased".utf8).base64EncodedString()),
             "\(lease.text)")
     }
 
@@ -172,10 +178,12 @@ struct EtcdMigrationTests {
         let environment = ["ETCDCTL_API": "3"]
         #expect(
             try Run(
-                "etcdctl", ["--endpoints", etcd.clientURL, "snapshot", "save", testDir("saved.db")], environment: environment
+                "etcdctl", ["--endpoints", etcd.clientURL, "snapshot", "save", testDir("saved.db")],
+                environment: environment
             ).succeeded)
         let run = try Run(
-            Program.client, ["snapshot", "restore", testDir("saved.db"), "--data-dir", testDir("new")], environment: environment)
+            Program.client, ["snapshot", "restore", testDir("saved.db"), "--data-dir", testDir("new")],
+            environment: environment)
         #expect(run.succeeded, "\(run.text)")
         let server = try Server(testDir("new"))
         let state = try State(server.client())
@@ -226,14 +234,16 @@ struct EtcdMigrationTests {
             try Run($0, ["snapshot", "status", testDir("there.db")], environment: environment)
         }
         #expect(
-            status[0].succeeded && status[0].text.contains(", \(before.revision), ") && status[1].text == status[0].text,
+            status[0].succeeded && status[0].text.contains(", \(before.revision), ")
+                && status[1].text == status[0].text,
             "\(status.map(\.text))")
 
         let etcd = try ManualMember("etcd", in: testDir)
         let restoration = try Run(
             "etcdctl",
             [
-                "snapshot", "restore", testDir("there.db"), "--data-dir", etcd.directory, "--name", "etcd", "--initial-cluster",
+                "snapshot", "restore", testDir("there.db"), "--data-dir", etcd.directory, "--name", "etcd",
+                "--initial-cluster",
                 "etcd=\(etcd.peerURL)", "--initial-cluster-token", "after-etclite-1",
                 "--initial-advertise-peer-urls", etcd.peerURL,
             ], environment: environment)

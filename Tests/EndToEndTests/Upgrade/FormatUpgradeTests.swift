@@ -13,14 +13,16 @@ struct FormatUpgradeTests {
 
     private func ctl(_ server: Server, _ line: String) throws -> String {
         let flags = ["--endpoints", "127.0.0.1:\(server.port)", "--command-timeout", "60s"]
-        return try Run(Program.client, flags + line.components(separatedBy: " "), environment: ["ETCDCTL_API": "3"]).text
+        return try Run(Program.client, flags + line.components(separatedBy: " "), environment: ["ETCDCTL_API": "3"])
+            .text
     }
 
     private func stoppedServer(appending payload: EntryPayload) throws -> Server {
         let server = try Server(testDir("data"))
         try server.stop()
         let log = try LogStore(server.directory + "/member/log.db")
-        try log.write(nil, [LogEntry(index: log.tail.position.index.next, term: log.tail.position.term, payload: payload)])
+        try log.write(
+            nil, [LogEntry(index: log.tail.position.index.next, term: log.tail.position.term, payload: payload)])
         try log.close()
         return server
     }
@@ -40,7 +42,9 @@ struct FormatUpgradeTests {
 
     @Test func statusListsEveryMemberAndFinalizeNeedsSupportAndRoot() throws {
         let server = try Server(testDir("data"), flags: ["--bcrypt-cost", "4"])
-        func finalize() throws -> Int { try server.client().request("POST", "/etclite/upgrade", json: #"{"format":99}"#).status }
+        func finalize() throws -> Int {
+            try server.client().request("POST", "/etclite/upgrade", json: #"{"format":99}"#).status
+        }
         #expect(try finalize() == 400)
         #expect(try ctl(server, "upgrade finalize").contains("nothing to finalize"))
         #expect(try ctl(server, "upgrade rollback").contains("unknown command"))
@@ -67,7 +71,8 @@ struct FormatUpgradeTests {
 
     @Test func newerStateDatabaseStopsTheMemberWithoutHealing() throws {
         let server = try stoppedServer(appending: EntryPayload(kind: .empty))
-        try ExternalEdit.run("INSERT INTO schema_migrations VALUES (99, 'future', '')", on: server.directory + "/member/tree.db")
+        try ExternalEdit.run(
+            "INSERT INTO schema_migrations VALUES (99, 'future', '')", on: server.directory + "/member/tree.db")
         try expectRejection(of: server, saying: "number 99")
     }
 }

@@ -26,14 +26,18 @@ struct GoldenFileTests {
         var files = try GoldenFiles(of: release)
         // Healing would hide a state database that was not understood.
         let server = try files.serve(
-            name, "--auto-heal=\(name == "healing")", "--wal-dir=" + (name == "split" ? files.directory("split/log") : ""),
+            name, "--auto-heal=\(name == "healing")",
+            "--wal-dir=" + (name == "split" ? files.directory("split/log") : ""),
             "--auth-token=jwt,sign-method=HS256,priv-key=" + files.directory("jwt.key"))
         #expect(try files.run("etclitectl --user reader:secret get /app/a").text == "/app/a\nlast\n")
-        #expect(try files.run("ETCDCTL_API=2 etclitectl --no-sync --timeout 60s -u root:secret get /dir/a").text == "two\n")
+        #expect(
+            try files.run("ETCDCTL_API=2 etclitectl --no-sync --timeout 60s -u root:secret get /dir/a").text == "two\n")
         #expect(try !files.run("etclitectl --user reader:secret put /app/a new").succeeded)
         #expect(try files.run("etclitectl --user root:secret put /app/a new").succeeded)
         try Program.skipUnlessInstalled("curl")
-        #expect(try files.run(#"curl -f -H "Authorization: $(cat jwt)" -d {} $ETCDCTL_ENDPOINTS/v3/auth/user/list"#).succeeded)
+        #expect(
+            try files.run(#"curl -f -H "Authorization: $(cat jwt)" -d {} $ETCDCTL_ENDPOINTS/v3/auth/user/list"#)
+                .succeeded)
         _ = try server.stop()
         #expect(try files.run("etcliteutl verify \(name)").succeeded)
         #expect(!Files.exists(files.directory(name + "/member/needs-healing")))
@@ -45,7 +49,8 @@ struct GoldenFileTests {
         let server = try files.serve("clean")
         files.environment["ETCDCTL_USER"] = "root:secret"
         #expect(try files.run("etclitectl revert /plan/ $(cat plan.flags) --plan plan --force --yes").succeeded)
-        #expect(try files.run("etclitectl get /plan/a").text == "/plan/a\ngood\n" && !Files.exists(files.directory("plan")))
+        #expect(
+            try files.run("etclitectl get /plan/a").text == "/plan/a\ngood\n" && !Files.exists(files.directory("plan")))
         server.kill()
     }
 
@@ -85,7 +90,9 @@ struct GoldenFileTests {
         for migration in Schema.log + Schema.state + Schema.history {
             var checksum = CRC32C()
             checksum.update(Array(migration.sql.utf8))
-            table["\(migration.number) \(migration.title)"] = ["CRC32C \(checksum.value)", "format \(migration.format)"]
+            table["\(migration.number) \(migration.title)"] = [
+                "CRC32C \(checksum.value)", "format \(migration.format)",
+            ]
         }
         #expect(try Golden.brokenFacts("migrations", table) == [])
         #expect(try Golden.unrecorded("migrations", table) == [], "run tools/generate/golden")

@@ -18,7 +18,8 @@ struct GoldenFiles {
             "PATH": programs + ":" + (ProcessInfo.processInfo.environment["PATH"] ?? ""), "TMPDIR": directory.path,
             "ETCDCTL_COMMAND_TIMEOUT": "60s", "ETCDCTL_DIAL_TIMEOUT": "60s",
         ]
-        try #require(Run("tar", ["-xzf", Golden.root + "/" + archive, "--no-same-owner", "-C", directory.path]).succeeded)
+        try #require(
+            Run("tar", ["-xzf", Golden.root + "/" + archive, "--no-same-owner", "-C", directory.path]).succeeded)
     }
 
     /// The lines of a file of commands in `Tests/Golden`.

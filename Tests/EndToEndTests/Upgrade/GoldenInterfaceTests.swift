@@ -29,7 +29,9 @@ struct GoldenInterfaceTests {
 
         /// Reads one document, or one for each line. Other text has no facts.
         static func facts(of text: String) -> [String] {
-            func decode(_ text: String) -> [String]? { try? JSONDecoder().decode(Shape.self, from: Data(text.utf8)).facts }
+            func decode(_ text: String) -> [String]? {
+                try? JSONDecoder().decode(Shape.self, from: Data(text.utf8)).facts
+            }
             return (decode(text) ?? text.components(separatedBy: "\n").flatMap { decode($0) ?? [] }).map { "$" + $0 }
         }
     }

@@ -27,7 +27,8 @@ struct ImportEtcdTests {
 
         func expectRejection(_ text: String, sourceLocation: SourceLocation = #_sourceLocation) throws {
             let termination = try member.awaitTermination()
-            #expect(termination == .exit(1) && member.log.contains(text), "\(member.log)", sourceLocation: sourceLocation)
+            #expect(
+                termination == .exit(1) && member.log.contains(text), "\(member.log)", sourceLocation: sourceLocation)
         }
 
         /// Retries a call, which may fail during an election.
@@ -43,11 +44,14 @@ struct ImportEtcdTests {
         }
 
         func put(_ keys: Range<Int>) throws {
-            for key in keys { try call("kv/put", ["key": V3JSONClient.base64("/k/\(key)"), "value": V3JSONClient.base64("v")]) }
+            for key in keys {
+                try call("kv/put", ["key": V3JSONClient.base64("/k/\(key)"), "value": V3JSONClient.base64("v")])
+            }
         }
 
         func keys() throws -> [V3JSONClient.KeyState] {
-            let response = try call("kv/range", ["key": V3JSONClient.base64("/k/"), "range_end": V3JSONClient.base64("/k0")])
+            let response = try call(
+                "kv/range", ["key": V3JSONClient.base64("/k/"), "range_end": V3JSONClient.base64("/k0")])
             return (response["kvs"] as? [[String: Any]] ?? []).map { V3JSONClient.KeyState($0) }
         }
 
@@ -111,7 +115,8 @@ struct ImportEtcdTests {
     private static func dryRun(_ node: Node, _ flags: [String] = [], temporary: String) throws -> Run {
         let member = node.member
         let own = [
-            "--import-etcd-dry-run", "--data-dir", node.directory, "--listen-peer-urls", member.peerURL, "--listen-client-urls",
+            "--import-etcd-dry-run", "--data-dir", node.directory, "--listen-peer-urls", member.peerURL,
+            "--listen-client-urls",
             member.clientURL, "--advertise-client-urls", member.clientURL,
         ]
         return try Run(Program.server, own + node.flags + flags, environment: ["TMPDIR": temporary])
@@ -127,7 +132,9 @@ struct ImportEtcdTests {
         defer { writer.kill() }
         try node.put(20..<600)
         let run = try Self.dryRun(node, temporary: temporary.path)
-        #expect(run.succeeded && run.text.contains("MiB free") && run.text.contains("downtime: an estimated"), "\(run.text)")
+        #expect(
+            run.succeeded && run.text.contains("MiB free") && run.text.contains("downtime: an estimated"), "\(run.text)"
+        )
         #expect(run.text.firstMatch(of: /revision (\d+)/).flatMap { Int($0.1) } ?? 0 > 600, "\(run.text)")
         #expect(try writer.termination == nil && node.keys().count == 600)
         #expect(Files.names(node.directory) == ["member"] && Files.names(temporary.path).isEmpty)
@@ -152,7 +159,9 @@ struct ImportEtcdTests {
         let files = try Self.digests(node.directory)
         let run = try Self.dryRun(node, ["--config-file", testDir("etcd.yml")], temporary: testDir.path)
         #expect(try run.termination == .exit(1) && Self.digests(node.directory) == files, "\(run.text)")
-        for problem in ["missing/log", "left from an earlier import", "CORRUPT alarm"] { #expect(run.text.contains(problem)) }
+        for problem in ["missing/log", "left from an earlier import", "CORRUPT alarm"] {
+            #expect(run.text.contains(problem))
+        }
 
         try node.corrupt([0x0a, 4] + "/k/7".utf8, with: [0xff, 0xff])
         let corrupt = try Self.dryRun(node, temporary: testDir.path)
@@ -170,7 +179,8 @@ struct ImportEtcdTests {
         let run = try Run(
             Program.server,
             [
-                "--import-etcd", "--data-dir", node.directory, "--listen-peer-urls", intruder.peerURL, "--listen-client-urls",
+                "--import-etcd", "--data-dir", node.directory, "--listen-peer-urls", intruder.peerURL,
+                "--listen-client-urls",
                 intruder.clientURL, "--advertise-client-urls", intruder.clientURL,
             ])
         #expect(!run.succeeded && run.text.contains("etcd is running on"), "\(run.text)")
@@ -205,7 +215,8 @@ struct ImportEtcdTests {
 
         #expect(try Self.digests(node.directory + "/etcd-original/member") == files)
         Files.remove(node.directory + "/member")
-        try FileManager.default.moveItem(atPath: node.directory + "/etcd-original/member", toPath: node.directory + "/member")
+        try FileManager.default.moveItem(
+            atPath: node.directory + "/etcd-original/member", toPath: node.directory + "/member")
         try node.spawnEtcd()
         #expect(try node.keys() == keys)
     }
@@ -227,7 +238,8 @@ struct ImportEtcdTests {
         #expect(try node.keys() == keys && Files.exists(testDir("wal/log.db")))
     }
 
-    @Test("A mount point is imported, but not while it has too little space", .enabled(if: geteuid() == 0, "needs root"))
+    @Test(
+        "A mount point is imported, but not while it has too little space", .enabled(if: geteuid() == 0, "needs root"))
     func mountPointNeedsEnoughSpace() throws {
         let testDir = try TestDirectory()
         let disk = try SmallDisk.mount(testDir("a"), megabytes: 200)
@@ -360,9 +372,12 @@ struct ImportEtcdTests {
             let node = try Node(name, in: testDir)
             let added = try nodes[0].call("cluster/member/add", ["peerURLs": [node.member.peerURL], "isLearner": true])
             // etcd logs the addition of a second learner, and rejects it only when it applies the entry.
-            #expect(try nodes[0].v3.call("cluster/member/add", ["peerURLs": ["http://127.0.0.1:1"], "isLearner": true]) == nil)
+            #expect(
+                try nodes[0].v3.call("cluster/member/add", ["peerURLs": ["http://127.0.0.1:1"], "isLearner": true])
+                    == nil)
             nodes.append(node)
-            node.flags = lenient + ["--initial-cluster", Self.initialCluster(nodes), "--initial-cluster-state", "existing"]
+            node.flags =
+                lenient + ["--initial-cluster", Self.initialCluster(nodes), "--initial-cluster-state", "existing"]
             try node.spawnEtcd()
             try node.member.awaitReady()
             if name == "b" {
@@ -425,7 +440,8 @@ struct ImportEtcdTests {
             let run = try Program.etcliteutl("restore", source, "--data-dir", testDir("new"))
             #expect(!run.succeeded && run.text.contains("CORRUPT"), "\(run.text)")
         }
-        let forced = try Program.etcliteutl("restore", testDir("saved.db"), "--data-dir", testDir("new"), "--skip-hash-check")
+        let forced = try Program.etcliteutl(
+            "restore", testDir("saved.db"), "--data-dir", testDir("new"), "--skip-hash-check")
         #expect(forced.succeeded && forced.text.contains("CORRUPT"), "\(forced.text)")
         for flags in [[], ["--force-new-cluster"]] {
             try node.spawnImport(flags)

@@ -10,7 +10,9 @@ struct ImportNetworkTests {
         defer { withExtendedLifetime(network) {} }
         let members = try ["a", "b"].map { try ManualMember($0, in: testDir) }
         let urls = try members.map { "http://127.0.0.1:\(try network.proxy(of: $0.name, forwardingTo: $0.peerPort))" }
-        let flags = urls.map { ["--initial-advertise-peer-urls", $0, "--initial-cluster", "a=\(urls[0]),b=\(urls[1])"] }
+        let flags = urls.map {
+            ["--initial-advertise-peer-urls", $0, "--initial-cluster", "a=\(urls[0]),b=\(urls[1])"]
+        }
         for (member, flags) in zip(members, flags) { try member.spawn(bootstrapFlags: flags, program: "etcd") }
         for member in members { try member.awaitReady() }
         try #require(try eventually { try V3JSONClient(port: members[0].port).put("/k", "v") != nil })

@@ -11,7 +11,8 @@ struct ReleaseCandidateTests {
         let listing = "find clean -print -type f -exec cksum {} +"
         let before = try files.run(listing).text
         let server = try Server(spawning: files.directory("clean"))
-        #expect(server.child.wait(seconds: 60) == .exit(1) && server.log.contains("etcliteutl restore"), "\(server.log)")
+        #expect(
+            server.child.wait(seconds: 60) == .exit(1) && server.log.contains("etcliteutl restore"), "\(server.log)")
         for command in [
             "check clean", "ls clean", "backup clean new.db", "salvage clean --into new", "ls backup.db",
             "record --endpoints 127.0.0.1:1 --data-dir clean",
@@ -31,7 +32,8 @@ struct ReleaseCandidateTests {
         let server = try files.serve("new")
         #expect(try files.run("etclitectl --user reader:secret get /app/a").text == "/app/a\nlast\n")
         #expect(try !files.run("etclitectl --user reader:secret put /app/a new").succeeded)
-        #expect(try files.run("ETCDCTL_API=2 etclitectl --no-sync --timeout 60s -u root:secret get /dir/a").text == "two\n")
+        #expect(
+            try files.run("ETCDCTL_API=2 etclitectl --no-sync --timeout 60s -u root:secret get /dir/a").text == "two\n")
         #expect(try files.run("etclitectl --user root:secret snapshot save again.db").succeeded)
         _ = try server.stop()
         #expect(try files.run("etcliteutl verify new && etcliteutl verify again.db").succeeded)

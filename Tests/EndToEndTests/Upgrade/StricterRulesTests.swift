@@ -63,7 +63,9 @@ struct StricterRulesTests {
     }
 
     @Test(
-        .enabled(if: PatroniNode.isAvailable && Program.isEtcd34("etcd"), "needs etcd 3.4, patroni, python3-etcd and postgresql"))
+        .enabled(
+            if: PatroniNode.isAvailable && Program.isEtcd34("etcd"),
+            "needs etcd 3.4, patroni, python3-etcd and postgresql"))
     func importNamesTheRulesAndPatroniStaysPrimaryWithLegacyAuth() throws {
         try member.spawn(bootstrapFlags: flags, program: "etcd")
         try member.awaitReady()

@@ -9,8 +9,8 @@ struct RestartTests {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         let client = server.client()
-        // One key expires much later, one after the restart, and one while the server is down. That one is written last, because
-        // an expiry before the kill would be missing from the statistics.
+        // One key expires much later, one after the restart, and one while the server is down. That one is written
+        // last, because an expiry before the kill would be missing from the statistics.
         var deadlines: [String: (earliest: Double, latest: Double)] = [:]
         for (key, ttl) in [("/later", 600), ("/up", 4), ("/down", 1)] {
             let sentAt = monotonicSeconds
@@ -25,7 +25,9 @@ struct RestartTests {
         let reader = server.client()
         func exists(_ key: String) throws -> Bool { try reader.get(key).status == 200 }
 
-        #expect(try eventually(within: 1.5) { try !exists("/down") }, "the key should have expired while the server was down")
+        #expect(
+            try eventually(within: 1.5) { try !exists("/down") },
+            "the key should have expired while the server was down")
         let up = try #require(deadlines["/up"])
         var lastSeenAt = monotonicSeconds
         while try exists("/up"), monotonicSeconds < up.latest + 3 {
@@ -86,7 +88,8 @@ struct RestartTests {
         }
         try server.stop()
         try server.restart()
-        #expect(try V3JSONClient(port: server.port).call("kv/range", ["key": V3JSONClient.base64("7/7")])?["kvs"] != nil)
+        #expect(
+            try V3JSONClient(port: server.port).call("kv/range", ["key": V3JSONClient.base64("7/7")])?["kvs"] != nil)
         #expect(try bytesRead() - fixedBytes < Files.size(server.directory + "/member/tree.db") / 20)
     }
 
@@ -117,7 +120,9 @@ struct RestartTests {
         #expect(try watcher.nextEvent()?.node?.modifiedIndex == third)
     }
 
-    @Test("The history holds 1000 events, or --v2-max-events, both before and after a restart", arguments: [nil, 50, 1500])
+    @Test(
+        "The history holds 1000 events, or --v2-max-events, both before and after a restart",
+        arguments: [nil, 50, 1500])
     func historyWindowIsPreservedAcrossRestart(events: Int?) throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: events.map { ["--v2-max-events", "\($0)"] } ?? [])
@@ -132,7 +137,8 @@ struct RestartTests {
             let oldest = index - window + 1
             let kept = try server.client().request("GET", "/v2/keys/?wait=true&recursive=true&waitIndex=\(oldest)")
             #expect(try kept.status == 200 && kept.decodeBody().node?.modifiedIndex == oldest, "\(kept.text)")
-            let cleared = try server.client().request("GET", "/v2/keys/?wait=true&recursive=true&waitIndex=\(oldest - 1)")
+            let cleared = try server.client().request(
+                "GET", "/v2/keys/?wait=true&recursive=true&waitIndex=\(oldest - 1)")
             let error = try cleared.decodeBody()
             #expect(cleared.status == 400 && error.errorCode == 401 && error.index == index)
             #expect(error.cause == "the requested history has been cleared [\(oldest)/\(oldest - 1)]")

@@ -36,7 +36,8 @@ struct WatcherFaultTests {
         #expect(try server.stop() == .signal(SIGTERM))
     }
 
-    @Test("Watchers that connect and disconnect in every way neither lose nor block writes, and do not crash the server")
+    @Test(
+        "Watchers that connect and disconnect in every way neither lose nor block writes, and do not crash the server")
     func watcherChurnDoesNotAffectWriters() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
@@ -57,7 +58,8 @@ struct WatcherFaultTests {
         var behaviourCounts: [Int: Int] = [:]
         for number in 0..<Soak.count(150, soak: 500) {
             try #require(
-                server.child.termination == nil, "watcher \(number), behaviours \(behaviourCounts): \(server.log.suffix(2000))")
+                server.child.termination == nil,
+                "watcher \(number), behaviours \(behaviourCounts): \(server.log.suffix(2000))")
             let isStream = !Int.random(in: 0..<4, using: &generator).isMultiple(of: 4)
             let socket = try watch(server.port, number.isMultiple(of: 3) ? "/load" : "/", isStream: isStream)
             if Bool.random(using: &generator) { _ = try? socket.receive() }

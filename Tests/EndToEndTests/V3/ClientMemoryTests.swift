@@ -23,14 +23,16 @@ struct ClientMemoryTests {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), flags: ["--memory-budget", "\(64 << 20)"])
         try #require(
-            try server.client(timeoutSeconds: 120).putWithoutEcho("/k", String(repeating: "x", count: 4 << 20)).isSuccess)
+            try server.client(timeoutSeconds: 120).putWithoutEcho("/k", String(repeating: "x", count: 4 << 20))
+                .isSuccess)
         try server.stop()
         try server.restart()
         let before = try server.child.bytes(of: .peak)
         // The requests arrive together, and their clients leave.
         server.child.send(SIGSTOP)
         for _ in 0..<100 {
-            try RawClient(port: Int(server.port), seconds: 60).send("DELETE /v2/keys/k?\(condition) HTTP/1.1\r\nHost: a\r\n\r\n")
+            try RawClient(port: Int(server.port), seconds: 60).send(
+                "DELETE /v2/keys/k?\(condition) HTTP/1.1\r\nHost: a\r\n\r\n")
         }
         server.child.send(SIGCONT)
         try #require(eventually(within: 120) { (try? server.client().put("/after", "x").isSuccess) == true })
@@ -44,7 +46,9 @@ struct ClientMemoryTests {
         func isAccepted(deletes count: Int, ofRanges: Bool) throws -> Bool {
             let deletes = (0..<count).map { ["key": "\($0)/", "range_end": ofRanges ? "\($0)0" : ""] }
                 .map { ["request_delete_range": $0.mapValues(V3JSONClient.base64)] }
-            let inner = stride(from: 0, to: count, by: 64).map { ["request_txn": ["success": Array(deletes[$0...].prefix(64))]] }
+            let inner = stride(from: 0, to: count, by: 64).map {
+                ["request_txn": ["success": Array(deletes[$0...].prefix(64))]]
+            }
             return try V3JSONClient(port: server.port).call("kv/txn", ["success": inner]) != nil
         }
         #expect(try isAccepted(deletes: 257, ofRanges: true))

@@ -23,8 +23,9 @@ struct KeepAliveTests {
 
     /// Stalls apply at the same entry on all members, because one that stalled alone would go out of service.
     ///
-    /// The first put fills the write buffer, which starts the blocked flush unless a timer has done so. The second overfills it in
-    /// either case. The puts use the v2 API, because an unoptimized build is slow to parse large JSON requests.
+    /// The first put fills the write buffer, which starts the blocked flush unless a timer has done so. The second
+    /// overfills it in either case. The puts use the v2 API, because an unoptimized build is slow to parse large JSON
+    /// requests.
     private func stallApply(in cluster: LocalCluster) throws -> Position {
         let leader = try cluster.leader()
         let client = leader.client(timeoutSeconds: 60)
@@ -32,14 +33,17 @@ struct KeepAliveTests {
             try #require(try client.putWithoutEcho("/long/\(bytes)", String(repeating: "v", count: bytes)).isSuccess)
             let applied = try Position(V3JSONClient(port: leader.port)).applied
             for member in cluster.members {
-                try #require(try eventually(within: 30) { try Position(V3JSONClient(port: member.port)).applied >= applied })
+                try #require(
+                    try eventually(within: 30) { try Position(V3JSONClient(port: member.port)).applied >= applied })
             }
         }
         try #require(try !client.putWithoutEcho("/stalled", "v").isSuccess, "apply did not stall")
         return try Position(V3JSONClient(port: leader.port))
     }
 
-    @Test("Every member serves keep-alives without using the log while apply is stalled", arguments: [["a"], ["a", "b", "c"]])
+    @Test(
+        "Every member serves keep-alives without using the log while apply is stalled",
+        arguments: [["a"], ["a", "b", "c"]])
     func keepAliveSucceedsWhileApplyIsStalled(_ names: [String]) throws {
         let testDir = try TestDirectory()
         // The leader must not change, because a new one responds only after applying its first entry.
@@ -55,7 +59,8 @@ struct KeepAliveTests {
         // A single member learns of a commit together with the result of applying it, so its two indexes do not differ.
         try #require(names.count == 1 || before.applied < before.committed)
         for member in cluster.members {
-            try #require(try Position(V3JSONClient(port: member.port)) == before, "\(member.name) did not stall with the leader")
+            try #require(
+                try Position(V3JSONClient(port: member.port)) == before, "\(member.name) did not stall with the leader")
             for _ in 1...20 {
                 let renewed = try #require(try V3JSONClient(port: member.port).call("lease/keepalive", ["ID": "7"]))
                 let seconds = (renewed["result"] as? [String: Any])?["TTL"] as? String

@@ -19,7 +19,8 @@ struct LeaseGuaranteeTests {
 
     /// Sends a keep-alive and returns the TTL: 0 if the lease no longer exists, nil if there is no response in time.
     private func keepAlive(_ lease: String, on member: Member, within seconds: Int) -> Int? {
-        let response = try? V3JSONClient(port: member.port, timeoutSeconds: seconds).call("lease/keepalive", ["ID": lease])
+        let response = try? V3JSONClient(port: member.port, timeoutSeconds: seconds).call(
+            "lease/keepalive", ["ID": lease])
         return (response?["result"] as? [String: Any]).map { number($0["TTL"]) }
     }
 
@@ -27,7 +28,8 @@ struct LeaseGuaranteeTests {
         let hexadecimal = try member.id()
         let id = try #require(UInt64(hexadecimal, radix: 16))
         let isMoved = try eventually(within: 30) {
-            _ = try V3JSONClient(port: try cluster.leader().port).call("maintenance/transfer-leadership", ["targetID": "\(id)"])
+            _ = try V3JSONClient(port: try cluster.leader().port).call(
+                "maintenance/transfer-leadership", ["targetID": "\(id)"])
             return member.isLeader
         }
         try #require(isMoved)
@@ -79,7 +81,9 @@ struct LeaseGuaranteeTests {
         try cluster.start()
         let member = try cluster["a"]
         func remainingTTL() throws -> Int { number(try call(member, "lease/timetolive", ["ID": "1"])["TTL"]) }
-        func moveLeadership() throws { try self.moveLeadership(to: cluster.followers(of: try cluster.leader())[0], in: cluster) }
+        func moveLeadership() throws {
+            try self.moveLeadership(to: cluster.followers(of: try cluster.leader())[0], in: cluster)
+        }
         _ = try call(member, "lease/grant", ["ID": "1", "TTL": "1000"])
         let hasAged = try eventually(within: 60) { try remainingTTL() <= 994 }
         try #require(hasAged)

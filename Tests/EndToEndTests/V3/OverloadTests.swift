@@ -22,7 +22,8 @@ struct OverloadTests {
         for client in clients {
             client.send(
                 api == "v2"
-                    ? "GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n" : Self.post("kv/range", #"{"key":"YQ==","range_end":"Yg=="}"#))
+                    ? "GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n"
+                    : Self.post("kv/range", #"{"key":"YQ==","range_end":"Yg=="}"#))
         }
         while !clients.isEmpty {
             try #require(eventually(within: 120) { clients.contains { $0.isReadable } })
@@ -62,7 +63,8 @@ struct OverloadTests {
             return client
         }
         // The user's connection is the largest, and it too is in the middle of a request.
-        let user = try connect(sending: Self.post("kv/range", #"{"key":"YQ=="}"#, fields: "Authorization: \(token)\r\n"))
+        let user = try connect(
+            sending: Self.post("kv/range", #"{"key":"YQ=="}"#, fields: "Authorization: \(token)\r\n"))
         try #require(try user.receiveResponse().hasPrefix("HTTP/1.1 200"))
         let head = "GET /version HTTP/1.1\r\nHost: x\r\nX-Field: "
         user.send(head + String(repeating: "a", count: 600_000))

@@ -11,13 +11,16 @@ struct QueuedRequestTests {
 
     private func post(_ path: String, _ json: String, to server: Server, token: String? = nil) throws -> RawClient {
         let client = try RawClient(port: Int(server.port), seconds: 120)
-        let fields = "Host: x\r\nContent-Length: \(json.utf8.count)\r\n" + (token.map { "Authorization: \($0)\r\n" } ?? "")
+        let fields =
+            "Host: x\r\nContent-Length: \(json.utf8.count)\r\n" + (token.map { "Authorization: \($0)\r\n" } ?? "")
         client.send("POST /v3/\(path) HTTP/1.1\r\n\(fields)\r\n\(json)")
         return client
     }
 
     /// Returns when the server has admitted all requests.
-    private func queue(_ method: String, _ bodies: [String], on server: Server, token: String? = nil) throws -> [RawClient] {
+    private func queue(_ method: String, _ bodies: [String], on server: Server, token: String? = nil) throws
+        -> [RawClient]
+    {
         let clients = try bodies.map { try post("kv/" + method.lowercased(), $0, to: server, token: token) }
         let isAdmitted = try eventually(within: 60) {
             try MetricsPage(port: server.port).values.contains { series, value in
@@ -35,7 +38,8 @@ struct QueuedRequestTests {
 
     @Test func writesOutlastTheRequestTimeoutWhileOthersAreApplied() throws {
         let testDir = try TestDirectory()
-        let server = try Server(testDir("data"), flags: Self.oneWriteAtATime, environment: ["ETCLITE_FAILPOINT": Self.slowLog])
+        let server = try Server(
+            testDir("data"), flags: Self.oneWriteAtATime, environment: ["ETCLITE_FAILPOINT": Self.slowLog])
         let responses = try queue("Put", Self.puts, on: server).map { try $0.receiveResponse() }
         #expect(keys(of: responses, containing: "HTTP/1.1 200") == Self.keys)
     }
@@ -43,7 +47,8 @@ struct QueuedRequestTests {
     @Test(arguments: [("Put", slowLog), ("Range", "tree.read.scan:600ms")])
     func permissionThatIsRevokedDuringTheWaitIsEnforced(method: String, failpoint: String) throws {
         let testDir = try TestDirectory()
-        let server = try Server(testDir("data"), flags: Self.oneWriteAtATime, environment: ["ETCLITE_FAILPOINT": failpoint])
+        let server = try Server(
+            testDir("data"), flags: Self.oneWriteAtATime, environment: ["ETCLITE_FAILPOINT": failpoint])
         let client = V3JSONClient(port: server.port)
         _ = try client.call("auth/role/add", ["name": "u"])
         _ = try client.call(
@@ -60,7 +65,8 @@ struct QueuedRequestTests {
             try post(path, json, to: server, token: tokens[0]).receiveResponse()
         }
         let range = #"{"key":"Lw==","range_end":"MA=="}"#
-        let waiting = try queue(method, method == "Put" ? Self.puts : Self.keys.map { _ in range }, on: server, token: tokens[1])
+        let waiting = try queue(
+            method, method == "Put" ? Self.puts : Self.keys.map { _ in range }, on: server, token: tokens[1])
         try #require(try asRoot("auth/user/revoke", #"{"name":"u","role":"u"}"#).hasPrefix("HTTP/1.1 200"))
         let atRevocation = try asRoot("kv/range", range)
         let responses = try waiting.map { try $0.receiveResponse() }

@@ -59,7 +59,9 @@ struct SlowReaderTests {
     func stalledStreamReleasesTheWALItsRevisionAndItsBuffers() throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), environment: Self.checkpointsOften)
-        func bufferedBytes() throws -> Double { try #require(try server.client().metric("etclite_client_buffered_bytes")) }
+        func bufferedBytes() throws -> Double {
+            try #require(try server.client().metric("etclite_client_buffered_bytes"))
+        }
         try fill(server, with: "x")
         let stream = try list("RangeStream", server)
         try #require(try eventually { try stream.hasResponse() })
@@ -69,7 +71,8 @@ struct SlowReaderTests {
         // A page also ends after 5 ms, so the number of its keys varies.
         #expect((50_000..<1_500_000).contains(try bufferedBytes()), "only the first pages are buffered")
         _ = try #require(try V3JSONClient(port: server.port).call("kv/compaction", ["revision": "\(revision)"]))
-        #expect(try eventually(within: 55, pause: 0.25) { try query("SELECT count(*) FROM revisions", server) == "40\n" })
+        #expect(
+            try eventually(within: 55, pause: 0.25) { try query("SELECT count(*) FROM revisions", server) == "40\n" })
         #expect(try (1...20).contains(countValues("x", in: stream)) && countValues("y", in: stream) == 0)
         #expect(try eventually { try bufferedBytes() < 50_000 })
     }
@@ -82,7 +85,10 @@ struct SlowReaderTests {
         let hold = ".shell touch \(testDir("holds")); while test -e \(testDir("holds")); do sleep 0.1; done"
         let shell = try Child(
             "sqlite3",
-            ["-readonly", testDir("data/member/tree.db"), ".timeout 10000", "BEGIN", "SELECT count(*) FROM revisions", hold],
+            [
+                "-readonly", testDir("data/member/tree.db"), ".timeout 10000", "BEGIN",
+                "SELECT count(*) FROM revisions", hold,
+            ],
             output: testDir("shell"))
         defer { shell.kill() }
         try #require(eventually { Files.exists(testDir("holds")) }, "\(shell.text)")

@@ -46,7 +46,8 @@ struct V3ClusterTests {
     }
 
     @Test(
-        "After kill -9 of the leader, every acknowledged put exists at its revision, revisions are unique, and all members agree")
+        "After kill -9 of the leader, every acknowledged put exists at its revision, revisions are unique, and all members agree"
+    )
     func leaderKillLosesNoAcknowledgedPut() throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "500"])
@@ -70,7 +71,8 @@ struct V3ClusterTests {
             let found = try V3JSONClient(port: member.port).range("/load/").states
             let revisions = Dictionary(found.map { ($0.key, $0.modified) }) { first, _ in first }
             for (key, revision) in puts where revisions[key] != revision {
-                Issue.record("\(member.name): \(key) was put at revision \(revision), but was found at \(revisions[key] ?? 0)")
+                Issue.record(
+                    "\(member.name): \(key) was put at revision \(revision), but was found at \(revisions[key] ?? 0)")
             }
             seen.append(found)
         }
@@ -138,6 +140,9 @@ struct V3ClusterTests {
         #expect(try client.range("/leased/").revision == before + 1)
         try leader.spawn()
         try leader.awaitReady()
-        #expect(eventually(within: 20) { ((try? V3JSONClient(port: leader.port).range("/leased/").states.isEmpty) ?? false) })
+        #expect(
+            eventually(within: 20) {
+                ((try? V3JSONClient(port: leader.port).range("/leased/").states.isEmpty) ?? false)
+            })
     }
 }

@@ -33,8 +33,11 @@ struct V3CompactionTests {
         _ = try client.call("kv/compaction", ["revision": "\(revision)"])
         let states = try client.range("/k/").states
         #expect(states.count == 100 && states.allSatisfy { $0.value == "60" && $0.modified == revision })
-        #expect(try client.call("kv/range", ["key": V3JSONClient.base64("/k/1"), "revision": "\(revision - 1)"]) == nil)
-        let rows = { (try? Program.sqlite3(testDir("data/member/tree.db"), "SELECT count(*) FROM revisions").text) ?? "" }
+        #expect(
+            try client.call("kv/range", ["key": V3JSONClient.base64("/k/1"), "revision": "\(revision - 1)"]) == nil)
+        let rows = {
+            (try? Program.sqlite3(testDir("data/member/tree.db"), "SELECT count(*) FROM revisions").text) ?? ""
+        }
         #expect(eventually(within: 30) { rows() == "100\n" }, "\(rows())")
         server.kill()
         let last = try Program.etcliteutl("check", testDir("data"))
@@ -80,7 +83,9 @@ struct V3CompactionTests {
         let request = #"{"revision":"\#(revision)","physical":true}"#
         let socket = try Socket(connectingTo: server.port, timeoutSeconds: 300)
         try socket.send(
-            Array("POST /v3/kv/compaction HTTP/1.1\r\nHost: x\r\nContent-Length: \(request.count)\r\n\r\n\(request)".utf8))
+            Array(
+                "POST /v3/kv/compaction HTTP/1.1\r\nHost: x\r\nContent-Length: \(request.count)\r\n\r\n\(request)".utf8)
+        )
         #expect(try socket.receive().starts(with: "HTTP/1.1 200".utf8))
         #expect(try Program.sqlite3(testDir("data/member/tree.db"), "SELECT count(*) FROM revisions").text == "100\n")
     }
@@ -102,7 +107,8 @@ struct V3CompactionTests {
         try download.send(Array("GET /etclite/backup HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".utf8))
         var response = try download.receive()
         let start = monotonicSeconds
-        // The server disconnects a client that reads nothing for a minute, and a loaded host may take that long for the puts.
+        // The server disconnects a client that reads nothing for a minute, and a loaded host may take that long for the
+        // puts.
         func readSlowly() throws {
             while Double(response.count) < (monotonicSeconds - start) * 64_000 {
                 let bytes = try download.receive()
@@ -156,7 +162,8 @@ struct V3CompactionTests {
         let hashed = Mutex<Bool?>(nil)
         Thread {
             let succeeded =
-                (try? V3JSONClient(port: port, timeoutSeconds: 60).call("maintenance/hashkv", ["revision": "\(old)"])) != nil
+                (try? V3JSONClient(port: port, timeoutSeconds: 60).call("maintenance/hashkv", ["revision": "\(old)"]))
+                != nil
             hashed.withLock { $0 = succeeded }
         }.start()
         Thread.sleep(forTimeInterval: 0.1)
@@ -167,7 +174,9 @@ struct V3CompactionTests {
         #expect(eventually(within: 60) { hashed.withLock { $0 } != nil } && hashed.withLock { $0 } == true)
         // A new read of the compacted revision fails immediately.
         #expect(try client.call("kv/range", ["key": V3JSONClient.base64("/k/1"), "revision": "\(old)"]) == nil)
-        let rows = { (try? Program.sqlite3(testDir("data/member/tree.db"), "SELECT count(*) FROM revisions").text) ?? "" }
+        let rows = {
+            (try? Program.sqlite3(testDir("data/member/tree.db"), "SELECT count(*) FROM revisions").text) ?? ""
+        }
         #expect(eventually(within: 30) { rows() == "\(keys)\n" }, "\(rows())")
     }
 

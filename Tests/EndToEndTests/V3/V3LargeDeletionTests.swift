@@ -26,7 +26,8 @@ struct V3LargeDeletionTests {
             (try JSONSerialization.jsonObject(with: Data(text.utf8)) as? [String: Any])?["result"] as? [String: Any])
     }
 
-    @Test("A watcher receives the whole revision in one response, or in fragments if it asks", arguments: [false, true])
+    @Test(
+        "A watcher receives the whole revision in one response, or in fragments if it asks", arguments: [false, true])
     func watcherReceivesWholeRevision(isFragmented: Bool) throws {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"), environment: Self.environment)
@@ -41,7 +42,8 @@ struct V3LargeDeletionTests {
         try watcher.startStream("/v3/watch", json: String(decoding: json, as: UTF8.self))
         #expect(try nextResponse(of: watcher)["created"] as? Bool == true)
 
-        _ = try #require(isFragmented ? try client.call("lease/revoke", ["ID": "7"]) : try client.call("kv/deleterange", range))
+        _ = try #require(
+            isFragmented ? try client.call("lease/revoke", ["ID": "7"]) : try client.call("kv/deleterange", range))
         #expect(try client.put(keys[3], "new") == filled + 2)
         var events: [[String: Any]] = []
         var responses: Int = 0
@@ -92,7 +94,9 @@ struct V3LargeDeletionTests {
         let port = server.port
         _ = try V3JSONClient(port: port).put("/k/", "")
         _ = try nextResponse(of: watcher)
-        for _ in 0..<8 { Thread.detachNewThread { for _ in 0..<10 { _ = try? V3JSONClient(port: port).put("/k/", "") } } }
+        for _ in 0..<8 {
+            Thread.detachNewThread { for _ in 0..<10 { _ = try? V3JSONClient(port: port).put("/k/", "") } }
+        }
         var text = ""
         while !text.hasSuffix("\n") || text.components(separatedBy: "prev_kv").count <= 80 {
             text += try #require(try watcher.nextChunk())
@@ -129,7 +133,9 @@ struct V3LargeDeletionTests {
         let client = V3JSONClient(port: server.port)
         for key in keys.prefix(200) { _ = try #require(try client.put(key, String(repeating: "v", count: 50_000))) }
         func watch(_ options: [String: Any]) throws -> HTTPClient {
-            let json = try JSONSerialization.data(withJSONObject: ["create_request": options.merging(range) { one, _ in one }])
+            let json = try JSONSerialization.data(withJSONObject: [
+                "create_request": options.merging(range) { one, _ in one }
+            ])
             let watcher = server.client(timeoutSeconds: 120)
             try watcher.startStream("/v3/watch", json: String(decoding: json, as: UTF8.self))
             _ = try nextResponse(of: watcher)
@@ -162,7 +168,9 @@ struct V3LargeDeletionTests {
         let json = String(decoding: try JSONSerialization.data(withJSONObject: range), as: UTF8.self)
         let deletion = try Socket(connectingTo: server.port, timeoutSeconds: 60)
         try deletion.send(
-            Array("POST /v3/kv/deleterange HTTP/1.1\r\nHost: x\r\nContent-Length: \(json.utf8.count)\r\n\r\n\(json)".utf8))
+            Array(
+                "POST /v3/kv/deleterange HTTP/1.1\r\nHost: x\r\nContent-Length: \(json.utf8.count)\r\n\r\n\(json)".utf8)
+        )
         let writer = V3JSONClient(port: server.port)
         for number in 0..<20 { _ = try #require(try writer.put("/k/new/\(number)", "v")) }
         var response = ""
@@ -171,7 +179,8 @@ struct V3LargeDeletionTests {
         #expect(remaining < 20 && response.contains("\"deleted\":\"\(3020 - remaining)\""), "\(response)")
     }
 
-    @Test("During a long flush, puts are buffered and then wait, and reads and deletions go on", arguments: [false, true])
+    @Test(
+        "During a long flush, puts are buffered and then wait, and reads and deletions go on", arguments: [false, true])
     func longFlushDoesNotBlockReads(isKilled: Bool) throws {
         let testDir = try TestDirectory()
         let environment = [
@@ -215,11 +224,14 @@ struct V3LargeDeletionTests {
         #expect(try client.range("/k/", at: filled).states.map(\.key) == keys)
     }
 
-    @Test("A follower whose buffer overflows behind a long flush catches up, by log or snapshot", arguments: [false, true])
+    @Test(
+        "A follower whose buffer overflows behind a long flush catches up, by log or snapshot",
+        arguments: [false, true])
     func slowFollowerCatchesUp(needsSnapshot: Bool) throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(
-            ["a", "b", "c"], in: testDir, flags: needsSnapshot ? ["--snapshot-count", "20"] : [], usesFaultNetwork: true)
+            ["a", "b", "c"], in: testDir, flags: needsSnapshot ? ["--snapshot-count", "20"] : [], usesFaultNetwork: true
+        )
         for member in cluster.members { member.environment = ["ETCLITE_RETAINED_ENTRIES": "10"] }
         try cluster.start()
         let leader = try cluster.leader()
@@ -241,7 +253,8 @@ struct V3LargeDeletionTests {
         if needsSnapshot {
             cluster.network?.partition([slow.name], from: cluster.followers(of: slow).map(\.name))
             defer { cluster.network?.heal() }
-            try #require(try eventually(within: 120) { try client.put("/other", "v") != nil && leader.compactedIndex > 100 })
+            try #require(
+                try eventually(within: 120) { try client.put("/other", "v") != nil && leader.compactedIndex > 100 })
         }
         let last = try #require(try client.put("/last", "1"))
 

@@ -9,7 +9,9 @@ struct V3LargeLeaseTests {
     private func fill(_ client: V3JSONClient) throws {
         _ = try #require(try client.call("lease/grant", ["ID": "7", "TTL": "3600"]))
         for start in stride(from: 0, to: keys.count, by: 100) {
-            let puts = keys[start..<start + 100].map { ["request_put": ["key": V3JSONClient.base64($0), "lease": "7"]] }
+            let puts = keys[start..<start + 100].map {
+                ["request_put": ["key": V3JSONClient.base64($0), "lease": "7"]]
+            }
             _ = try #require(try client.call("kv/txn", ["success": puts]))
         }
     }
@@ -47,17 +49,24 @@ struct V3LargeLeaseTests {
         try fill(V3JSONClient(port: server.port))
         func expect(_ lines: [String], as user: String?, denied: Bool = false) throws {
             for line in lines {
-                let flags = ["--endpoints=http://127.0.0.1:\(server.port)", "--dial-timeout=60s", "--command-timeout=60s"]
-                let words = flags + (user.map { ["--user=\($0):pw"] } ?? []) + line.split(separator: " ").map(String.init)
+                let flags = [
+                    "--endpoints=http://127.0.0.1:\(server.port)", "--dial-timeout=60s", "--command-timeout=60s",
+                ]
+                let words =
+                    flags + (user.map { ["--user=\($0):pw"] } ?? []) + line.split(separator: " ").map(String.init)
                 let run = try Run(Program.client, words, environment: ["ETCDCTL_API": "3"])
-                #expect(denied ? run.text.contains("permission denied") : run.termination == .exit(0), "\(line): \(run.text)")
+                #expect(
+                    denied ? run.text.contains("permission denied") : run.termination == .exit(0),
+                    "\(line): \(run.text)")
             }
         }
         let grants = ["/a/", "/c/"].map { "role grant-permission app readwrite \($0) --prefix" }
-        try expect(["user add root:pw", "user add app:pw", "role add app", "user grant-role app app"] + grants, as: nil)
+        try expect(
+            ["user add root:pw", "user add app:pw", "role add app", "user grant-role app app"] + grants, as: nil)
         try expect(["put \(foreignKey) v --lease=7", "auth enable"], as: nil)
         let uses = [
-            "put /a/x v --lease=7", "lease keep-alive --once 7", "lease list", "lease timetolive --keys 7", "lease revoke 7",
+            "put /a/x v --lease=7", "lease keep-alive --once 7", "lease list", "lease timetolive --keys 7",
+            "lease revoke 7",
         ]
         try expect(uses, as: "app", denied: true)
         try expect(["put \(foreignKey) v"], as: "root")

@@ -12,7 +12,9 @@ struct V3MemberRoleTests {
 
     /// Retries a put until it is acknowledged, because there may be an election. Returns its revision.
     @discardableResult
-    private func put(_ key: String, _ value: String = "x", lease: String? = nil, on member: LocalCluster.Member) throws -> Int64 {
+    private func put(_ key: String, _ value: String = "x", lease: String? = nil, on member: LocalCluster.Member) throws
+        -> Int64
+    {
         var revision: Int64?
         _ = try eventually(within: 30) {
             revision = try V3JSONClient(port: member.port).put(key, value, lease: lease)
@@ -36,7 +38,8 @@ struct V3MemberRoleTests {
             let from = try old.id()
             let to = try next.id()
             let run = try ctl(old, "move-leader", to)
-            try #require(run.succeeded && run.text.contains("Leadership transferred from \(from) to \(to)"), "\(run.text)")
+            try #require(
+                run.succeeded && run.text.contains("Leadership transferred from \(from) to \(to)"), "\(run.text)")
             #expect(eventually(within: 20) { next.isLeader && !old.isLeader })
             try put("/\(next.name)", on: old)
             #expect(try keys("/\(next.name)", on: next).count == 1)
@@ -102,7 +105,9 @@ struct V3MemberRoleTests {
         _ = try commonHash()
     }
 
-    @Test("A leader that was paused beyond a lease's TTL does not revoke the lease on resuming if the others have renewed it")
+    @Test(
+        "A leader that was paused beyond a lease's TTL does not revoke the lease on resuming if the others have renewed it"
+    )
     func resumedLeaderDoesNotRevokeRenewedLease() throws {
         let testDir = try TestDirectory()
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
@@ -121,7 +126,8 @@ struct V3MemberRoleTests {
                 for other in others {
                     _ = try? V3JSONClient(port: other.port, timeoutSeconds: 1).call("lease/keepalive", ["ID": "1"])
                 }
-                let time = try? V3JSONClient(port: others[0].port, timeoutSeconds: 1).call("lease/timetolive", ["ID": lease])
+                let time = try? V3JSONClient(port: others[0].port, timeoutSeconds: 1).call(
+                    "lease/timetolive", ["ID": lease])
                 return (time?["TTL"] as? String) == "-1"
             }
         }

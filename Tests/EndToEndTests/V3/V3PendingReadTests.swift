@@ -36,7 +36,8 @@ struct V3PendingReadTests {
             let request: [String: Any] = [
                 "key": V3JSONClient.base64("/k/"), "range_end": V3JSONClient.base64("/k0"), "serializable": true,
             ]
-            guard let response = try client.call("kv/range", request), let revision = V3JSONClient.revision(response) else {
+            guard let response = try client.call("kv/range", request), let revision = V3JSONClient.revision(response)
+            else {
                 throw Failure("a list failed")
             }
             let states = (response["kvs"] as? [[String: Any]] ?? []).map { V3JSONClient.KeyState($0) }
@@ -47,7 +48,9 @@ struct V3PendingReadTests {
         }
 
         func reach(_ revision: Int64) -> Bool {
-            eventually(within: 120) { newestRevision.load(ordering: .relaxed) >= revision || !violations.withLock(\.isEmpty) }
+            eventually(within: 120) {
+                newestRevision.load(ordering: .relaxed) >= revision || !violations.withLock(\.isEmpty)
+            }
         }
 
         /// Returns the failed and the inconsistent lists.
@@ -61,7 +64,9 @@ struct V3PendingReadTests {
 
     /// Writes all keys in one revision, compacts the earlier ones, and returns that revision.
     private func overwriteAndCompact(_ client: V3JSONClient) throws -> Int64 {
-        let puts = Self.keys.map { ["request_put": ["key": V3JSONClient.base64($0), "value": V3JSONClient.base64("v")]] }
+        let puts = Self.keys.map {
+            ["request_put": ["key": V3JSONClient.base64($0), "value": V3JSONClient.base64("v")]]
+        }
         guard let revision = try client.call("kv/txn", ["success": puts]).flatMap(V3JSONClient.revision),
             try client.call("kv/compaction", ["revision": "\(revision)", "physical": true]) != nil
         else { throw Failure("a write failed") }
@@ -104,7 +109,9 @@ struct V3PendingReadTests {
         let response = try #require(try client.call("kv/txn", ["success": [nested, range("ASCEND", by: "MOD")]]))
         func states(_ json: Any?) -> [V3JSONClient.KeyState] {
             guard let json = json as? [String: Any] else { return [] }
-            if let responses = json["responses"] as? [[String: Any]] { return responses.flatMap { states($0.values.first) } }
+            if let responses = json["responses"] as? [[String: Any]] {
+                return responses.flatMap { states($0.values.first) }
+            }
             return (json["kvs"] as? [[String: Any]] ?? []).map { V3JSONClient.KeyState($0) }
         }
         let found = states(response)
@@ -114,7 +121,8 @@ struct V3PendingReadTests {
 
     @Test func listsStayConsistentWhileACompactedSnapshotReplacesTheFile() throws {
         let testDir = try TestDirectory()
-        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "20"], usesFaultNetwork: true)
+        let cluster = try LocalCluster(
+            ["a", "b", "c"], in: testDir, flags: ["--snapshot-count", "20"], usesFaultNetwork: true)
         for member in cluster.members {
             member.environment = Self.slowRanges.merging(["ETCLITE_RETAINED_ENTRIES": "10"]) { one, _ in one }
         }
@@ -127,7 +135,9 @@ struct V3PendingReadTests {
 
         cluster.network?.partition([follower.name], from: cluster.followers(of: follower).map(\.name))
         // Through the v2 API, which adds no revisions.
-        try #require(try eventually(within: 120) { try leader.client().put("/v2", "v").isSuccess && leader.compactedIndex > 100 })
+        try #require(
+            try eventually(within: 120) { try leader.client().put("/v2", "v").isSuccess && leader.compactedIndex > 100 }
+        )
         revision = try overwriteAndCompact(client)
         let listers = Listers(port: follower.port)
         defer { listers.stop() }

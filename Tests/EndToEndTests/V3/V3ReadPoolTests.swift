@@ -29,7 +29,8 @@ struct V3ReadPoolTests {
 
     @Test func rangeThatWaitsForTheDiskDelaysNeitherPutsNorGets() throws {
         let testDir = try TestDirectory()
-        let server = try startWithStoredKeys(testDir, environment: ["ETCLITE_FAILPOINT": Self.failpoints[0] + ":600000ms"])
+        let server = try startWithStoredKeys(
+            testDir, environment: ["ETCLITE_FAILPOINT": Self.failpoints[0] + ":600000ms"])
         defer { server.kill() }
         let port = server.port
         for _ in 1...2 { Thread.detachNewThread { _ = try? V3JSONClient(port: port, timeoutSeconds: 600).range("/") } }

@@ -7,7 +7,8 @@ import Testing
 
 @Suite("Simple token store")
 struct SimpleTokenStoreTests {
-    private let authStore = V3AuthStore(isEnabled: true, revision: 2, users: [V3User(name: [1], password: [9])], roles: [])
+    private let authStore = V3AuthStore(
+        isEnabled: true, revision: 2, users: [V3User(name: [1], password: [9])], roles: [])
 
     @Test("A token expires after its idle timeout, which each use resets")
     func tokenExpiresWhenIdleAndUseRenewsIt() {

@@ -26,7 +26,8 @@ struct ClusterClockTests {
     @Test func readingOfAnEarlierLeaderIsIgnored() {
         let clock = ClusterClock(host, lastTime: 0, ttlClockOffset: 0)
         let time = host.systemTime
-        clock.handle(ClockReading(.follower, term: 2, systemTime: time, ttlTime: time - second, time: time), from: voters[1])
+        clock.handle(
+            ClockReading(.follower, term: 2, systemTime: time, ttlTime: time - second, time: time), from: voters[1])
         clock.handle(ClockReading(.leader, term: 1, systemTime: time, ttlTime: time, time: time), from: voters[2])
         #expect(clock.ttlNow == time - second)
     }

@@ -15,7 +15,9 @@ struct ClusterMembershipTests {
         Member(id: id, name: name, peerURLs: urls)
     }
 
-    private func membership(_ members: [Member], unapplied: UnappliedMembership = UnappliedMembership()) -> ClusterMembership {
+    private func membership(_ members: [Member], unapplied: UnappliedMembership = UnappliedMembership())
+        -> ClusterMembership
+    {
         var configuration = FakeHost.configuration()
         configuration.program.etcdVersion = "3.4.23"
         return ClusterMembership(localID: one, configuration, members, clusterVersion: "", unapplied: unapplied)
@@ -24,7 +26,8 @@ struct ClusterMembershipTests {
     private func adding(_ id: MemberID, request: UInt64 = 7) -> LogEntry {
         LogEntry(
             index: 9, term: 1,
-            payload: MembershipCodec.encode(.add(member(id, name: "", urls: ["http://new:1"])), time: 0, request: request))
+            payload: MembershipCodec.encode(
+                .add(member(id, name: "", urls: ["http://new:1"])), time: 0, request: request))
     }
 
     @Test("A member counts and is reachable as soon as its addition is in the log")
@@ -75,7 +78,9 @@ struct ClusterMembershipTests {
         #expect(membership.isPublished && !membership.shouldRepublish(at: MonotonicTime(2 * late)))
     }
 
-    @Test("The cluster version waits briefly for the initial members, follows the oldest one, and has one proposal in flight")
+    @Test(
+        "The cluster version waits briefly for the initial members, follows the oldest one, and has one proposal in flight"
+    )
     func versionWaitsForInitialMembersAndFollowsOldest() {
         var membership = membership([member(one), member(two)])
         #expect(
@@ -97,7 +102,8 @@ struct ClusterMembershipTests {
     @Test func peerThatLacksTheFormatIsDisconnectedAndRejectedUntilItIsUpgraded() {
         var membership = membership([member(one), member(two)])
         func rejection(_ latest: Int) -> HandshakeRejection.Reason? {
-            membership.checkHandshake(of: two, running: MemberProgram(etcdVersion: "3.7.1", latestFormat: latest))?.reason
+            membership.checkHandshake(of: two, running: MemberProgram(etcdVersion: "3.7.1", latestFormat: latest))?
+                .reason
         }
         #expect(rejection(1) == nil && membership.outdatedPeers.isEmpty)
         membership.format = 2
@@ -105,7 +111,8 @@ struct ClusterMembershipTests {
         #expect(rejection(2) == nil && membership.outdatedPeers.isEmpty)
     }
 
-    @Test("The strict check rejects an addition while a member is disconnected, and a removal that would lose the quorum")
+    @Test(
+        "The strict check rejects an addition while a member is disconnected, and a removal that would lose the quorum")
     func strictCheckRejectsChangesThatEndangerQuorum() {
         let membership = membership([member(one), member(two), member(three)])
         let raftConfiguration = Configuration(voters: [one, two, three])
@@ -119,16 +126,21 @@ struct ClusterMembershipTests {
         let joining = MemberChange.add(peerURLs: ["http://new:1"], isStarting: true)
         #expect(
             membership.rejectionReason(
-                of: joining, raftConfiguration: raftConfiguration, connections: [two: 6 * seconds, three: seconds]) == nil)
+                of: joining, raftConfiguration: raftConfiguration, connections: [two: 6 * seconds, three: seconds])
+                == nil)
         #expect(
-            membership.rejectionReason(of: joining, raftConfiguration: raftConfiguration, connections: [two: 6 * seconds]) != nil)
+            membership.rejectionReason(
+                of: joining, raftConfiguration: raftConfiguration, connections: [two: 6 * seconds]) != nil)
         #expect(
-            membership.rejectionReason(of: .remove(3), raftConfiguration: raftConfiguration, connections: [two: 0]) == nil,
+            membership.rejectionReason(of: .remove(3), raftConfiguration: raftConfiguration, connections: [two: 0])
+                == nil,
             "the disconnected member")
         #expect(
-            membership.rejectionReason(of: .remove(2), raftConfiguration: raftConfiguration, connections: [two: 0]) != nil,
+            membership.rejectionReason(of: .remove(2), raftConfiguration: raftConfiguration, connections: [two: 0])
+                != nil,
             "the connected member")
-        #expect(membership.rejectionReason(of: .remove(9), raftConfiguration: raftConfiguration, connections: [:]) == nil)
+        #expect(
+            membership.rejectionReason(of: .remove(9), raftConfiguration: raftConfiguration, connections: [:]) == nil)
         #expect(
             self.membership([member(one)]).rejectionReason(
                 of: .remove(1), raftConfiguration: Configuration(voters: [one]), connections: [:]) != nil)

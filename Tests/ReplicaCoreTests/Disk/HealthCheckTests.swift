@@ -10,7 +10,8 @@ struct HealthCheckTests {
 
     /// Returns the findings of member 1 of three after this many ticks. Member 2 leads.
     private func findings(
-        _ observed: HealthCheck.Observation, ticks: Int, interval: Int64 = 250, peers: [UInt64] = [2, 3], isOut: Bool = false,
+        _ observed: HealthCheck.Observation, ticks: Int, interval: Int64 = 250, peers: [UInt64] = [2, 3],
+        isOut: Bool = false,
         report change: (inout HealthReport) -> Void = { _ in }
     ) -> HealthCheck.Findings {
         var check = HealthCheck(FakeHost.configuration())
@@ -51,8 +52,10 @@ struct HealthCheckTests {
 
     @Test func memberThatTheQuorumNeedsIsNeitherSlowNorLagging() {
         #expect(findings(.init(log: blocked, commit: 1), ticks: 40, peers: [2]) == .init(isLogHanging: true))
-        #expect(findings(.init(log: blocked, commit: 1), ticks: 40) { $0.isServing = false } == .init(isLogHanging: true))
-        #expect(findings(.init(log: blocked, commit: 1), ticks: 40) { $0.canWriteLog = false } == .init(isLogHanging: true))
+        #expect(
+            findings(.init(log: blocked, commit: 1), ticks: 40) { $0.isServing = false } == .init(isLogHanging: true))
+        #expect(
+            findings(.init(log: blocked, commit: 1), ticks: 40) { $0.canWriteLog = false } == .init(isLogHanging: true))
     }
 
     @Test func memberThatDoesNotHearTheLeaderLagsBehindAnotherFollower() {
@@ -69,7 +72,9 @@ struct HealthCheckTests {
     }
 
     @Test func pauseOfTheProcessIsNoFinding() {
-        #expect(findings(.init(log: blocked, commit: 1), ticks: 1, interval: 60_000) { $0.hearsReceiver = false } == .init())
+        #expect(
+            findings(.init(log: blocked, commit: 1), ticks: 1, interval: 60_000) { $0.hearsReceiver = false } == .init()
+        )
     }
 
     @Test func memberLagsARequestTimeoutAfterTheLeaderHasCommitted() {
@@ -85,7 +90,9 @@ struct HealthCheckTests {
         check.receive(report, from: MemberID(2))
         for _ in 0..<12 {
             check.observe(.init(leader: MemberID(2)), after: 250)
-            #expect(check.findings(in: Configuration(voters: [1, 2, 3].map { MemberID($0) }), isOutOfService: false) == .init())
+            #expect(
+                check.findings(in: Configuration(voters: [1, 2, 3].map { MemberID($0) }), isOutOfService: false)
+                    == .init())
         }
     }
 

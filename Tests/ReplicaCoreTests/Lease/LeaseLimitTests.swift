@@ -16,7 +16,8 @@ struct LeaseLimitTests {
             for id in 1...count { leases[id] = LeaseTable.Lease(seconds: 5) }
             replica.leases.handleInstalled(
                 AppliedState(
-                    position: .origin, newestTime: 0, keysIndex: 4, earliestExpiration: nil, members: [], clusterVersion: "",
+                    position: .origin, newestTime: 0, keysIndex: 4, earliestExpiration: nil, members: [],
+                    clusterVersion: "",
                     authStores: AuthStores(), revisions: (1, 0), leases: leases))
             return replica.writes.propose(command, client: []) { _ in } != .completed
         }

@@ -80,7 +80,8 @@ struct LeaseSafetyTests {
 
     @Test func snapshotBringsCheckpointsAndExtremeValuesDoNotTrap() {
         var lessor = Lessor([])
-        lessor.replace(LeaseTable([(1, 10), (2, 10)], checkpoint: LeaseCheckpoint(clock: .max - 3000, deadlines: [1: .max])))
+        lessor.replace(
+            LeaseTable([(1, 10), (2, 10)], checkpoint: LeaseCheckpoint(clock: .max - 3000, deadlines: [1: .max])))
         lessor.startLeading(at: .zero, grace: 0)
         #expect(lessor.time(1, at: .zero)?.remainingSeconds == 3)
         #expect(

@@ -12,12 +12,16 @@ struct ApplyTrackerTests {
 
     private func entries(_ range: ClosedRange<UInt64>, bytes: Int = 1) -> [LogEntry] {
         range.map {
-            LogEntry(index: Index($0), term: 1, payload: EntryPayload(kind: .keys, value: [UInt8](repeating: 0, count: bytes)))
+            LogEntry(
+                index: Index($0), term: 1,
+                payload: EntryPayload(kind: .keys, value: [UInt8](repeating: 0, count: bytes)))
         }
     }
 
     /// Describes the next dispatch to the apply thread. `firstInMemory` is the first entry that is still in memory.
-    private mutating func next(_ committed: UInt64, firstInMemory: UInt64 = 0, bytes: Int = 1, isBacklogged: Bool = false)
+    private mutating func next(
+        _ committed: UInt64, firstInMemory: UInt64 = 0, bytes: Int = 1, isBacklogged: Bool = false
+    )
         -> String
     {
         guard

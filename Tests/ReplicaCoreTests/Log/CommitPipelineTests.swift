@@ -46,8 +46,11 @@ struct CommitPipelineTests {
         let entries = (1...UInt64(payloads.count)).map {
             EntryHeader(position: LogPosition(index: Index(last.index.value + $0), term: 2))
         }
-        let body = Message.Body.append(previous: last, entries: entries, commit: entries[entries.count - 1].position.index)
-        replica.peers.receive([.raft(Message(from: MemberID(2), to: MemberID(1), term: 2, body: body), payloads: payloads)])
+        let body = Message.Body.append(
+            previous: last, entries: entries, commit: entries[entries.count - 1].position.index)
+        replica.peers.receive([
+            .raft(Message(from: MemberID(2), to: MemberID(1), term: 2, body: body), payloads: payloads)
+        ])
     }
 
     /// Returns a follower that has synced only the first entry of the term.

@@ -26,7 +26,8 @@ struct ForwardedWritesTests {
         }
     }
 
-    /// Forwards an anonymous v2 write as the batch and request `number`. Returns all requests that have been denied so far.
+    /// Forwards an anonymous v2 write as the batch and request `number`. Returns all requests that have been denied so
+    /// far.
     private func forward(_ number: UInt64) -> [UInt64] {
         var payload = EntryPayload(kind: .keys, request: number)
         payload.client = Requester(user: nil, address: Array("a:1".utf8)).client

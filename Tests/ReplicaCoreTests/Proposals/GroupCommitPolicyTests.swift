@@ -43,7 +43,10 @@ struct GroupCommitPolicyTests {
             policy.delayDeadline(count: 1, bytes: 0, waiting: 11, isSingleVoter: false, at: MonotonicTime($0))?
                 .nanoseconds
         }
-        #expect(deadlines == [100 + GroupCommitPolicy.maxDelayNanoseconds, 100 + GroupCommitPolicy.maxDelayNanoseconds, nil])
+        #expect(
+            deadlines == [
+                100 + GroupCommitPolicy.maxDelayNanoseconds, 100 + GroupCommitPolicy.maxDelayNanoseconds, nil,
+            ])
         policy = GroupCommitPolicy()
         policy.recordProposal(waiting: 10, at: .zero)
         policy.recordCompletion(at: MonotonicTime(1 << 32))
@@ -63,7 +66,8 @@ struct GroupCommitPolicyTests {
                 else {
                     return false
                 }
-                return policy.delayDeadline(count: arriving, bytes: 0, waiting: arriving, isSingleVoter: false, at: deadline)
+                return policy.delayDeadline(
+                    count: arriving, bytes: 0, waiting: arriving, isSingleVoter: false, at: deadline)
                     == nil
             }
         }

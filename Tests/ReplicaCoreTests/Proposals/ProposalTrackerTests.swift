@@ -30,7 +30,9 @@ struct ProposalTrackerTests {
         for case .proposal(let reply) in callbacks { reply.complete() }
     }
 
-    @Test("Admission is bounded by count and bytes, finished proposals free their share, and a single proposal may have any size")
+    @Test(
+        "Admission is bounded by count and bytes, finished proposals free their share, and a single proposal may have any size"
+    )
     mutating func admissionIsBoundedByCountAndBytes() {
         #expect(tracker.hasCapacity(for: 1_000_000))
         let first = add(6000)
@@ -85,7 +87,9 @@ struct ProposalTrackerTests {
 
     @Test("The proposals of one tick share a bounded batch")
     mutating func proposalsOfOneTickShareBoundedBatch() {
-        func payload(_ request: UInt64) -> EntryPayload { CommandCodec.encode(command(1), time: 0, client: [], request: request) }
+        func payload(_ request: UInt64) -> EntryPayload {
+            CommandCodec.encode(command(1), time: 0, client: [], request: request)
+        }
         var now = 0
         func isNow(_ due: ProposalTracker.Schedule) -> Bool { if case .now = due { true } else { false } }
         for number in 0..<1024 where isNow(tracker.addToBatch(payload(UInt64(number)))) {

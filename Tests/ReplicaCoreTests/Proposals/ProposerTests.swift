@@ -18,7 +18,8 @@ struct ProposerTests {
             if case .done(_, let revision) = result { revisions.change { $0.append(revision) } }
         }
         guard case .proposal(let request) = token else { throw Unavailable.stopped }
-        let results = zip([other, Proposer(member: MemberID(1), run: host.run)], Int64(7)...).map { proposer, revision in
+        let results = zip([other, Proposer(member: MemberID(1), run: host.run)], Int64(7)...).map {
+            proposer, revision in
             AppliedRequest(
                 EntryPayload(kind: .mvcc, request: request, proposer: proposer), operation: nil,
                 outcome: .mvcc(.success(.compacted), events: [], revision: revision))

@@ -66,7 +66,9 @@ struct ReadsTests {
 
     @Test func cancelledWatchesAreBoundedUntilTheApplyThreadAnswers() {
         let path = TreePath("/" + String(repeating: "k", count: 4000))
-        func watch() -> WatchToken { replica.v2Watches.watch(path, recursive: false, isStream: false, since: 0, sink: Sink()) }
+        func watch() -> WatchToken {
+            replica.v2Watches.watch(path, recursive: false, isStream: false, since: 0, sink: Sink())
+        }
         for _ in 0..<4000 { replica.v2Watches.cancel(watch()) }
         let count = host.lookups.count
         replica.receive([.watchRejected(host.lookups[0].request.token, path)])

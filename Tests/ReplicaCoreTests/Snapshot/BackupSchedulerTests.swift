@@ -27,7 +27,9 @@ struct BackupSchedulerTests {
         try #require(value, sourceLocation: location)
     }
 
-    private mutating func nextCopy() -> BackupScheduler.Job? { if case .copy(let job) = scheduler.next() { job } else { nil } }
+    private mutating func nextCopy() -> BackupScheduler.Job? {
+        if case .copy(let job) = scheduler.next() { job } else { nil }
+    }
     private mutating func nextIsFlush() -> Bool { if case .flush = scheduler.next() { true } else { false } }
 
     @Test("Copies run one at a time, snapshots come before backups, and only one backup is on disk")

@@ -28,7 +28,9 @@ struct IntervalTreeTests {
             if draw(3) == 0 { tree.remove(at: position(present.remove(at: draw(present.count)))) }
             let probe = range()
             var found: [Int] = []
-            while case let page = tree.values(overlapping: probe, after: found.last.map(position), limit: 7), !page.isEmpty {
+            while case let page = tree.values(overlapping: probe, after: found.last.map(position), limit: 7),
+                !page.isEmpty
+            {
                 found += page
             }
             #expect(found.sorted() == present.filter { ranges[$0].intersection(probe) != nil })

@@ -22,7 +22,8 @@ struct V2WatchesTests {
 
     private func event(_ index: UInt64) -> Event {
         Event(
-            .set, index: index, path: "/w/k", node: TreeNode(isDirectory: false, created: index, modified: index), previous: nil,
+            .set, index: index, path: "/w/k", node: TreeNode(isDirectory: false, created: index, modified: index),
+            previous: nil,
             time: 0)
     }
 
@@ -57,7 +58,9 @@ struct V2WatchesTests {
         let stream = watch(isStream: true, since: 2, lookup: .event(event(2)))
         let late = watch(since: 1, lookup: .cleared(oldest: 2))
         apply(5)
-        #expect(stream.sink.calls == ["started", "push", "flush"] && late.sink.calls == ["cleared"] && host.unwatched.count == 2)
+        #expect(
+            stream.sink.calls == ["started", "push", "flush"] && late.sink.calls == ["cleared"]
+                && host.unwatched.count == 2)
     }
 
     @Test func snapshotResubmitsOneShotWatchersAndEndsStreams() {
@@ -67,7 +70,8 @@ struct V2WatchesTests {
         apply(9)
         watches.handleLookup(once.token, "/w", .nothing, at: 9)
         #expect(
-            stream.sink.calls == ["started", "ended"] && once.sink.calls == ["started"] && host.lookups.last?.request.since == 9)
+            stream.sink.calls == ["started", "ended"] && once.sink.calls == ["started"]
+                && host.lookups.last?.request.since == 9)
         apply(10)
         #expect(once.sink.calls == ["started", "push", "flush"])
     }

@@ -26,8 +26,12 @@ struct V3WatchesTests {
         func endHolding(watch: Int64, sendingAt revision: Int64?) {
             calls.append("\(revision == nil ? "discard" : "send") \(watch)")
         }
-        func progress(watch: Int64?, revision: Int64) { calls.append("progress \(watch.map { "\($0)" } ?? "all")@\(revision)") }
-        func cancelled(watch: Int64, compacted: Int64?, revision: Int64) { calls.append("cancelled \(watch) \(compacted ?? 0)") }
+        func progress(watch: Int64?, revision: Int64) {
+            calls.append("progress \(watch.map { "\($0)" } ?? "all")@\(revision)")
+        }
+        func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {
+            calls.append("cancelled \(watch) \(compacted ?? 0)")
+        }
         func flush() {}
         func ended(_ reason: Unavailable) { calls.append("ended") }
     }
@@ -36,7 +40,7 @@ struct V3WatchesTests {
     private let fixture = WatchFixture {
         $0.watchProgressNanoseconds = 100
         $0.maxWatchRevisionBytes = 100
-     }
+    }
     private let sink = RecordingSink()
     private let stream: WatchStreamToken
     private var watches: V3Watches { fixture.replica.v3Watches }
@@ -52,7 +56,8 @@ struct V3WatchesTests {
     }
 
     private func watch(
-        _ id: Int64, since: Int64 = 0, key: String = "/k", wantsProgress: Bool = false, on other: WatchStreamToken? = nil
+        _ id: Int64, since: Int64 = 0, key: String = "/k", wantsProgress: Bool = false,
+        on other: WatchStreamToken? = nil
     ) {
         var watch = MVCCWatch(id: id, range: KeyRange(Array(key.utf8)))
         watch.since = since
@@ -75,7 +80,8 @@ struct V3WatchesTests {
     }
 
     private func applyLargeDeletion() {
-        apply(11...11, deletions: [LargeDeletion(range: KeyRange([], .before(Array("/l".utf8))), revision: 11, count: 9)])
+        apply(
+            11...11, deletions: [LargeDeletion(range: KeyRange([], .before(Array("/l".utf8))), revision: 11, count: 9)])
     }
 
     private func install(current: Int64, compacted: Int64 = 5, skipped: Range<Int64> = 0..<0) {
@@ -144,7 +150,8 @@ struct V3WatchesTests {
         var update = event(11)
         update.state.version = 2
         fixture.apply(
-            [.mvcc(.success(.operation(.put(previous: nil))), events: [update], revision: 11)], deletions: [], revisions: (11, 5))
+            [.mvcc(.success(.operation(.put(previous: nil))), events: [update], revision: 11)], deletions: [],
+            revisions: (11, 5))
         #expect(sink.calls == ["events 2: 11"])
         #expect(try takeQuery().from == 11)
     }
@@ -188,7 +195,8 @@ struct V3WatchesTests {
         apply(12...12, compacted: 12)
         try respond(pieces: 0, 1)
         tick()
-        #expect(watches.counts.unsynced == 2 && host.heldRevisions == [10] && host.catchUpQueries.map(\.compacted) == [10])
+        #expect(
+            watches.counts.unsynced == 2 && host.heldRevisions == [10] && host.catchUpQueries.map(\.compacted) == [10])
         try respond(pieces: 1, isLast: true)
         try respond(upTo: 12)
         #expect(
@@ -199,7 +207,8 @@ struct V3WatchesTests {
         #expect(host.heldRevisions.isEmpty)
     }
 
-    @Test("A watcher waits if a large revision does not fit beside another's, and is cancelled if it does not fit alone")
+    @Test(
+        "A watcher waits if a large revision does not fit beside another's, and is cancelled if it does not fit alone")
     func heldEventsAreBounded() throws {
         openSynced(1...1)
         watches.add(MVCCWatch(id: 2, range: KeyRange(Array("/k".utf8), .open)), to: stream)
@@ -377,6 +386,7 @@ struct V3WatchesTests {
         request(blockedBy: 3, since: 50)
         install(current: 49, compacted: 30)
         try respond(upTo: 49)
-        #expect(sink.calls.filter { $0.hasPrefix("progress") } == ["progress all@10", "progress all@40", "progress all@49"])
+        #expect(
+            sink.calls.filter { $0.hasPrefix("progress") } == ["progress all@10", "progress all@40", "progress all@49"])
     }
 }

@@ -124,8 +124,8 @@ struct WatchIndexTests {
 extension Event {
     /// Whether a live watcher of `path` receives the event.
     ///
-    /// Watchers of the paths in `removedBelow` also receive it. That rule depends on the tree's contents, so it is not checked
-    /// here.
+    /// Watchers of the paths in `removedBelow` also receive it. That rule depends on the tree's contents, so it is not
+    /// checked here.
     fileprivate func concerns(path watched: TreePath, recursive: Bool) -> Bool {
         guard isVisibleToWatchers else { return false }
         if path == watched { return true }

@@ -133,7 +133,7 @@ struct ProxiedWatchTests {
         init(_ received: EventLoopPromise<[Int]>, on loop: any EventLoop) {
             self.received = received
             self.loop = loop
-         }
+        }
 
         var acceptsEvents: Bool {
             guard isStalled else { return true }
@@ -156,7 +156,9 @@ struct ProxiedWatchTests {
             if counts.count == 2 { received.succeed(counts) }
         }
 
-        func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) { received.fail(TestReplica.Unexpected()) }
+        func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?) {
+            received.fail(TestReplica.Unexpected())
+        }
         func progress(watch: Int64?, revision: Int64) {}
         func created(watch: Int64, revision: Int64) {}
         func cancelled(watch: Int64, compacted: Int64?, revision: Int64) {}
@@ -186,7 +188,9 @@ struct ProxiedWatchTests {
             sink.resume = { proxy.resume(stream) }
             proxy.add(MVCCWatch(id: 0, range: KeyRange([1], .open)), to: stream)
             for prefix in prefixes {
-                proxy.propose(.operation(.delete(DeleteRequest(KeyRange([prefix], .before([prefix + 1]))))), client: [3]) { _ in }
+                proxy.propose(
+                    .operation(.delete(DeleteRequest(KeyRange([prefix], .before([prefix + 1]))))), client: [3]
+                ) { _ in }
             }
         }
         #expect(try await received.futureResult.get() == prefixes.map { _ in Int(txns) * Int(putsPerTxn) })

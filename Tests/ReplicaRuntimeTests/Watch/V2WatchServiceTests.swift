@@ -58,7 +58,8 @@ struct V2WatchServiceTests {
                 continue
             }
             #expect(
-                sink.events.map(\.index) == (index < last ? Array((index + 1)...last) : []), "watcher \(number), seed \(seed)")
+                sink.events.map(\.index) == (index < last ? Array((index + 1)...last) : []),
+                "watcher \(number), seed \(seed)")
             #expect(sink.calls.count == sink.events.count + 1)
             #expect(sink.flushedCount == sink.calls.count || sink.events.isEmpty, "flushed after the last event")
         }

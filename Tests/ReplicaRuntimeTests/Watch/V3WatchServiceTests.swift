@@ -34,7 +34,8 @@ struct V3WatchServiceTests {
         try await eventually { try await host.onLoop { sink.calls.last } == "progress 4" }
         let calls = try await host.onLoop { sink.calls }
         for watch in 1...2 {
-            let received = calls.filter { $0.hasPrefix("\(watch): ") }.joined(separator: " ").replacing("\(watch): ", with: "")
+            let received = calls.filter { $0.hasPrefix("\(watch): ") }.joined(separator: " ").replacing(
+                "\(watch): ", with: "")
             #expect(received == "2 3 4", "\(calls)")
         }
         #expect(calls.filter { $0.hasPrefix("progress") }.count == 1)
@@ -92,7 +93,8 @@ struct V3WatchServiceTests {
             watch.wantsPrevious = true
             host.service.add(watch, to: stream)
         }
-        // This read follows the history queries through the apply thread, so both watchers are synced when it completes.
+        // This read follows the history queries through the apply thread, so both watchers are synced when it
+        // completes.
         _ = await host.read("/missing")
         for _ in 3...4 { _ = await host.change(put) }
         try await host.onLoop { host.service.cancel(watch: 1, of: stream) }

@@ -48,7 +48,9 @@ struct FlushPolicyTests {
 
     @Test("A small or empty flush leaves the estimate as it is", arguments: [0, 1, 100])
     func smallFlushIsNotMeasured(changes: Int) {
-        #expect(FlushPolicy(changes: changes, bytes: 0, overheadPerChange: 77).measuredOverhead(writtenBytes: 1 << 20) == 77)
+        #expect(
+            FlushPolicy(changes: changes, bytes: 0, overheadPerChange: 77).measuredOverhead(writtenBytes: 1 << 20) == 77
+        )
     }
 
     @Test("The headroom grows with the deleted keys, and halves with each later flush")

@@ -53,7 +53,8 @@ struct FlushWorkerTests {
         let machine = try StateMachine(reader: store.reader(), maxV2Events: 10)
         for index: UInt64 in 1...3 {
             let payload = MVCCCodec.encode(
-                index < 3 ? .operation(.put(PutRequest(key: [1], value: [1]))) : .compact(revision: 3), time: 1, client: [],
+                index < 3 ? .operation(.put(PutRequest(key: [1], value: [1]))) : .compact(revision: 3), time: 1,
+                client: [],
                 request: index)
             _ = try machine.apply(LogEntry(index: Index(index), term: 1, payload: payload))
         }

@@ -8,8 +8,12 @@ struct LogCompactionPaceTests {
     @Test func stepUnderLoadFreesTwiceWhatWasAppended() {
         var pace = LogCompactionPace()
         pace.recordAppend(bytes: 100_000, allowance: 100_000)
-        #expect([199_999, 200_000].map { pace.endsStep(freedBytes: $0, nanoseconds: 0, isLogIdle: false) } == [false, true])
-        #expect([0, 5_000_000].map { pace.endsStep(freedBytes: 500_000, nanoseconds: $0, isLogIdle: true) } == [false, true])
+        #expect(
+            [199_999, 200_000].map { pace.endsStep(freedBytes: $0, nanoseconds: 0, isLogIdle: false) } == [false, true])
+        #expect(
+            [0, 5_000_000].map { pace.endsStep(freedBytes: 500_000, nanoseconds: $0, isLogIdle: true) } == [
+                false, true,
+            ])
     }
 
     @Test func compactionThatIsBehindKeepsUpWithAppendsUntilItEnds() {

@@ -46,7 +46,8 @@ final class ReadPoolTests {
                 run()
             }
         }
-        buffers = try StateMachine(reader: StateReader(path: data.stateDatabase, as: .reader), maxV2Events: 10).publishedBuffers
+        buffers = try StateMachine(reader: StateReader(path: data.stateDatabase, as: .reader), maxV2Events: 10)
+            .publishedBuffers
         pool = ReadPool(name: "read", maxThreads: 4, environment)
         try pool.resume(buffers)
     }
@@ -82,12 +83,17 @@ final class ReadPoolTests {
     @Test func largeLeasesAreListedOneAtATime() async throws {
         let path = DataDirectory(path: directory.file("data")).stateDatabase
         let machine = try StateMachine(reader: StateReader(path: path, as: .reader), maxV2Events: 10)
-        let environment = ReadPool.Environment(path: path, pins: RevisionPins(), mailbox: mailbox) { fatalError("\($0)") }
+        let environment = ReadPool.Environment(path: path, pins: RevisionPins(), mailbox: mailbox) {
+            fatalError("\($0)")
+        }
         let pools = ReadPools(environment) {}
         let workers = WorkerEnvironment(
-            path: path, maxV2Events: 10, fileLock: StateFileLock(), mailbox: mailbox, logEvent: { _ in }, fail: environment.fail)
+            path: path, maxV2Events: 10, fileLock: StateFileLock(), mailbox: mailbox, logEvent: { _ in },
+            fail: environment.fail)
         let reads = CatchUpReads(pools, v2Scans: V2ScanWorker(workers)) { [started] in started.change { $0 += 1 } }
-        for lease: Int64 in 1...2 { _ = try reads.handle(.leaseKeys(LeaseKeyQuery(lease: lease, .all), below: .none), machine) }
+        for lease: Int64 in 1...2 {
+            _ = try reads.handle(.leaseKeys(LeaseKeyQuery(lease: lease, .all), below: .none), machine)
+        }
         for count in 1...2 {
             try reads.endStep(machine)
             try #require(pools.scans.count == 1)

@@ -15,7 +15,9 @@ struct TrickleRuleTests {
         }
     }
 
-    @Test func onlyTheFirstWritesOfATrickleAreFlushedAtOnce() { #expect(promptWrites(at: Array(1...100)) == Array(1...10)) }
+    @Test func onlyTheFirstWritesOfATrickleAreFlushedAtOnce() {
+        #expect(promptWrites(at: Array(1...100)) == Array(1...10))
+    }
 
     @Test func writesAfterAPauseAreFlushedAtOnceAgain() {
         #expect(promptWrites(at: Array(1...100) + [110, 111, 113]).suffix(3) == [110, 111, 113])

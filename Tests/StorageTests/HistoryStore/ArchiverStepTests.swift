@@ -56,7 +56,8 @@ private final class SteppedMember {
         self.archive = archive
         self.queue = queue
         archiver = Archiver(
-            member.directory, settings, writer: member.writer, logEnd: Index(member.model.last), lock: StateFileLock(), host: host
+            member.directory, settings, writer: member.writer, logEnd: Index(member.model.last), lock: StateFileLock(),
+            host: host
         )
         if hasCaughtUp { archiver.mailbox.recordCaughtUp(at: start) }
     }
@@ -84,7 +85,8 @@ private final class SteppedMember {
     func applyForgetting() -> Forgetting {
         var state = member.fixture.store.state
         state.forgetting = Forgetting(entry: member.applied, upTo: member.applied - 1)
-        member.writer.handleStored(state, timeline: member.writer.progress.timeline, bytes: member.writer.progress.stateBytes)
+        member.writer.handleStored(
+            state, timeline: member.writer.progress.timeline, bytes: member.writer.progress.stateBytes)
         return state.forgetting
     }
 
@@ -167,7 +169,8 @@ struct ArchiverStepTests {
         let identity = Logs.identity
         func restart(logEnd: UInt64, caughtUpAt index: UInt64, _ forgetting: Forgetting?) -> Shipper {
             let host = ArchiverHost(start: { _ in }, runCommand: { _, _, _ in }, report: { _ in })
-            let shipper = Shipper(.command("ship"), HistorySettings(), directory: directory, identity: identity, host: host)
+            let shipper = Shipper(
+                .command("ship"), HistorySettings(), directory: directory, identity: identity, host: host)
             shipper.load(logEnd: logEnd, at: .zero)
             shipper.update(caughtUpAt: index, forgetting: forgetting)
             return shipper
@@ -336,7 +339,8 @@ struct SharedArchiveTests {
         }
         if fault != "hanging" { try first.write(upTo: 30) }
         second.hear(
-            first, seconds: ["hanging", "gap"].contains(fault) ? 62 : 3, status: fault == "diverged" ? .outvoted : .serving)
+            first, seconds: ["hanging", "gap"].contains(fault) ? 62 : 3,
+            status: fault == "diverged" ? .outvoted : .serving)
         #expect(second.segmentEnds == [10, 25] && first.segmentEnds.first == 10)
     }
 
@@ -357,7 +361,8 @@ struct SharedArchiveTests {
         try stepped.write(upTo: 10)
         // A delivery that found this name would fail to compare it.
         let unreadable = HistoryFile(.segment(first: 11, last: 15), member: Logs.identity.member)
-        try FileOperations.makeDirectories(#require(Archive(stepped.archive)?.directories.first) + "/" + unreadable.name)
+        try FileOperations.makeDirectories(
+            #require(Archive(stepped.archive)?.directories.first) + "/" + unreadable.name)
         try stepped.write(upTo: 20)
         #expect(stepped.archiver.status.destinations[0].index == 20)
     }

@@ -39,7 +39,9 @@ struct HistoryModel {
         source = CommandSource(seed: seed)
         random = SeededGenerator(seed: ~seed)
         _ = tree.skipIndex()
-        append(Timeline.fork(.add(Member(id: Logs.identity.member, peerURLs: ["http://a:2380"])), index: 1, term: 1).payload)
+        append(
+            Timeline.fork(.add(Member(id: Logs.identity.member, peerURLs: ["http://a:2380"])), index: 1, term: 1)
+                .payload)
         while entries.count < count {
             if entries.count == count / 2 { enableAuth() }
             switch random.below(40) {
@@ -76,7 +78,9 @@ struct HistoryModel {
     // MARK: Entries
 
     /// Members' clocks differ, so times go back and forth.
-    private mutating func nextTime() -> Int64 { source.now * 1_000_000_000 + Int64(random.below(6000) - 3000) * 1_000_000 }
+    private mutating func nextTime() -> Int64 {
+        source.now * 1_000_000_000 + Int64(random.below(6000) - 3000) * 1_000_000
+    }
 
     private mutating func nextClient() -> (requester: Requester, isDenied: Bool) {
         let address = Array("10.0.0.\(random.below(4)):4711".utf8)
@@ -91,7 +95,9 @@ struct HistoryModel {
         for command in [V2AuthCommand.createUser(User(name: root, password: [1], roles: [root])), .enable] {
             append(V2AuthCodec.encode(command, time: nextTime(), client: [], request: 0))
         }
-        for command in [V3AuthCommand.addUser(root, password: [1]), .addRole(root), .grantRole(root, to: root), .enable] {
+        for command in [
+            V3AuthCommand.addUser(root, password: [1]), .addRole(root), .grantRole(root, to: root), .enable,
+        ] {
             append(V3AuthCodec.encode(command, time: nextTime(), client: [], request: 0))
         }
         isAuthEnabled = true
@@ -118,13 +124,15 @@ struct HistoryModel {
         let old = self[last].keys[.v2] ?? [:]
         let new = v2Keys
         var changes: [KeyChange] = []
-        for key in Set(old.keys).union(new.keys) where old[key] != new[key] || events.contains(where: { $0.path.bytes == key }) {
+        for key in Set(old.keys).union(new.keys)
+        where old[key] != new[key] || events.contains(where: { $0.path.bytes == key }) {
             let path = TreePath(clean: key)
             let event = events.first { $0.path == path || path.isBelow($0.path) } ?? events[0]
             let action = ChangeAction.allCases.first { "\($0)" == (event.isRefresh ? "refresh" : "\(event.action)") }
             changes.append(
                 KeyChange(
-                    space: .v2, key: key, index: last + 1, revision: Int64(event.index), time: time, user: client.requester.user,
+                    space: .v2, key: key, index: last + 1, revision: Int64(event.index), time: time,
+                    user: client.requester.user,
                     client: client.requester.address, action: action ?? .put, before: old[key], after: new[key]))
         }
         append(payload, .applied, changes.canonical)
@@ -146,7 +154,8 @@ struct HistoryModel {
             defer { keys[key] = after }
             return KeyChange(
                 space: .v3, key: key, index: last + 1, ordinal: ordinal, revision: event.state.modified, time: time,
-                user: client.requester.user, client: client.requester.address, action: event.isDeletion ? removal : .put,
+                user: client.requester.user, client: client.requester.address,
+                action: event.isDeletion ? removal : .put,
                 before: keys[key], after: after)
         }
         switch applied.outcome {
@@ -156,9 +165,13 @@ struct HistoryModel {
         }
     }
 
-    private var v2Keys: Keys { Dictionary(uniqueKeysWithValues: tree.table.all.map { ($0.path.bytes, KeyState($0.node)) }) }
+    private var v2Keys: Keys {
+        Dictionary(uniqueKeysWithValues: tree.table.all.map { ($0.path.bytes, KeyState($0.node)) })
+    }
 
-    private mutating func append(_ payload: EntryPayload, _ outcome: EntryOutcome = .applied, _ changes: [KeyChange] = []) {
+    private mutating func append(
+        _ payload: EntryPayload, _ outcome: EntryOutcome = .applied, _ changes: [KeyChange] = []
+    ) {
         let time = payload.time == 0 ? self[last].position.time : payload.time
         entries.append(LogEntry(index: Index(last + 1), term: Term(term), payload: payload))
         let v3Keys = store.table.states(in: KeyRange([], .open), at: nil, limit: .none, withValues: true)

@@ -8,7 +8,8 @@ import StateTransfer
 import StorageFiles
 import TestSupport
 
-/// A data directory that applies a model's log as a member does, with flushes, segment ends, crashes and gaps at random points.
+/// A data directory that applies a model's log as a member does, with flushes, segment ends, crashes and gaps at random
+/// points.
 final class RecordingMember {
     struct Faults {
         var hasCrashes = true
@@ -149,7 +150,9 @@ final class RecordingMember {
         return temporary.file("archive")
     }
 
-    func history() throws -> RecordedHistory { try RecordedHistory(SegmentCatalog(directory: directory.history).list().segments) }
+    func history() throws -> RecordedHistory {
+        try RecordedHistory(SegmentCatalog(directory: directory.history).list().segments)
+    }
 
     /// The windows that a set of recorded entries forms.
     static func windows(of recorded: Set<UInt64>) -> [ClosedRange<UInt64>] {

@@ -19,7 +19,8 @@ struct RecordingTests {
     private static let entries = 500
 
     private func makeMember(_ seed: UInt64, hasGaps: Bool) throws -> RecordingMember {
-        let member = try RecordingMember(HistoryModel(seed: seed, count: Self.entries), seed: seed, .init(hasGaps: hasGaps))
+        let member = try RecordingMember(
+            HistoryModel(seed: seed, count: Self.entries), seed: seed, .init(hasGaps: hasGaps))
         try member.run(upTo: member.model.last)
         return member
     }
@@ -29,7 +30,8 @@ struct RecordingTests {
         var largest = (limited: 0, all: 0)
         for part in try member.history().parts {
             func count(_ limit: PageLimit) throws -> Int {
-                try part.segment.open().changedKeys(of: .all(.v3), after: part.start, upTo: part.end, limit: limit).count
+                try part.segment.open().changedKeys(of: .all(.v3), after: part.start, upTo: part.end, limit: limit)
+                    .count
             }
             largest = try (max(largest.limited, count(PageLimit(bytes: 1))), max(largest.all, count(PageLimit())))
         }
@@ -114,9 +116,12 @@ struct RecordingTests {
             for revision in 0...model[model.last].position.revision(of: space) + 1 {
                 // At the start of a window, only its own revision is known.
                 let first = retained.first { model[$0].position.revision(of: space) >= revision }
-                let isKnown = first.map { member.recorded.contains($0) || model[$0].position.revision(of: space) == revision }
+                let isKnown = first.map {
+                    member.recorded.contains($0) || model[$0].position.revision(of: space) == revision
+                }
                 #expect(
-                    (try? history.index(at: .revision(revision), in: space)) == (isKnown == true ? first : nil), "@\(revision)")
+                    (try? history.index(at: .revision(revision), in: space)) == (isKnown == true ? first : nil),
+                    "@\(revision)")
             }
         }
         var times = [Int64.max]
@@ -169,12 +174,14 @@ struct RecordingTests {
             try member.run(upTo: model.last)
             return member
         }
-        let history = try RecordedHistory(members.flatMap { SegmentCatalog(directory: $0.directory.history).list().segments })
+        let history = try RecordedHistory(
+            members.flatMap { SegmentCatalog(directory: $0.directory.history).list().segments })
         let windows = RecordingMember.windows(of: members.reduce([]) { $0.union($1.recorded) })
         try #require(history.windows.map { $0.start.index...$0.end.index } == windows)
         for (window, space) in windows.flatMap({ [($0, KeySpace.v2), ($0, .v3)] }) {
             let found = try history.changes(of: .all(space), after: window.lowerBound, upTo: window.upperBound)
-            #expect(found.canonical == model.changes(of: .all(space), after: window.lowerBound, upTo: window.upperBound))
+            #expect(
+                found.canonical == model.changes(of: .all(space), after: window.lowerBound, upTo: window.upperBound))
         }
         #expect(Set(members.map(\.fixture.stateMachine.timeline)).count == 1)
     }
@@ -221,11 +228,13 @@ struct TimelineNumberTests {
 
     @Test func forcedNewClusterStartsANewTimelineInANewSegment() throws {
         let adds = [Logs.identity.member, MemberID(2)].enumerated().map { offset, id in
-            let payload = MembershipCodec.encode(.add(Member(id: id, peerURLs: ["http://h\(id):2380"])), time: 0, request: 0)
+            let payload = MembershipCodec.encode(
+                .add(Member(id: id, peerURLs: ["http://h\(id):2380"])), time: 0, request: 0)
             return LogEntry(index: Index(UInt64(offset + 1)), term: 1, payload: payload)
         }
         let entries = adds + Logs.entries(3...5)
-        try LogStore.create(temporary.file("log"), identity: Logs.identity, hardState: HardState(term: 1), entries: entries)
+        try LogStore.create(
+            temporary.file("log"), identity: Logs.identity, hardState: HardState(term: 1), entries: entries)
         let log = try LogStore(temporary.file("log"))
         let fixture = try StateFixture(temporary.file("tree"))
         fixture.stateMachine.isRecording = true
@@ -234,10 +243,15 @@ struct TimelineNumberTests {
         try fixture.flush()
         let old = fixture.stateMachine.timeline
         _ = try log.removeOtherMembers(members: fixture.stateMachine.members, applied: 5, peerURLs: [])
-        for entry in try log.entries(after: 5, limit: 10) + [Logs.entry(7, term: 3)] { _ = try fixture.stateMachine.apply(entry) }
+        for entry in try log.entries(after: 5, limit: 10) + [Logs.entry(7, term: 3)] {
+            _ = try fixture.stateMachine.apply(entry)
+        }
         try fixture.flush()
         let new = fixture.stateMachine.timeline
         #expect(new != old && new > 1)
-        #expect(SegmentCatalog(directory: temporary.file("history")).list().segments.map(\.header.timeline.number) == [old, new])
+        #expect(
+            SegmentCatalog(directory: temporary.file("history")).list().segments.map(\.header.timeline.number) == [
+                old, new,
+            ])
     }
 }

@@ -8,14 +8,17 @@ import Testing
 
 private let megabyte = 1 << 20
 
-private func position(_ index: UInt64) -> HistoryPosition { HistoryPosition(index: index, time: 0, revision: 1, keysIndex: 0) }
+private func position(_ index: UInt64) -> HistoryPosition {
+    HistoryPosition(index: index, time: 0, revision: 1, keysIndex: 0)
+}
 
 private func segment(
     _ start: UInt64, _ end: UInt64, at time: Int64 = 0, bytes: Int = 10, timeline: UInt32 = 7, isOpen: Bool = false
 )
     -> HistoryItem
 {
-    let kind: HistoryFile.Kind = isOpen ? .openSegment(first: start + 1, attempt: 1) : .segment(first: start + 1, last: end)
+    let kind: HistoryFile.Kind =
+        isOpen ? .openSegment(first: start + 1, attempt: 1) : .segment(first: start + 1, last: end)
     return HistoryItem(
         HistoryFile(kind, member: MemberID(1)), path: "log \(start)-\(end)",
         range: RetainedWindow(start: position(start), end: position(end)),
@@ -43,7 +46,8 @@ private func budget(_ maxBytes: Int = 1000, free: Int? = nil) -> HistoryBudget {
 @Suite("History: budget and retention")
 struct RetentionPolicyTests {
     private func removals(
-        _ contents: HistoryContents, _ limit: HistoryBudget = budget(), now: Int64 = 0, shipping: HistoryContents.Shipping = .done
+        _ contents: HistoryContents, _ limit: HistoryBudget = budget(), now: Int64 = 0,
+        shipping: HistoryContents.Shipping = .done
     ) -> [String] {
         contents.removals(limit, retention: 100, now: MonotonicTime(now)) { _ in shipping }.map(\.path)
     }
@@ -77,10 +81,12 @@ struct RetentionPolicyTests {
 
     @Test("Segments expire oldest first, and a base goes with the segment that follows it")
     func baseGoesWithFollowingSegment() {
-        let history = contents([base(10), segment(10, 20, at: 0), base(20), segment(20, 30, at: 50), base(30)], state: 30)
+        let history = contents(
+            [base(10), segment(10, 20, at: 0), base(20), segment(20, 30, at: 50), base(30)], state: 30)
         #expect(removals(history, now: 99) == [])
         #expect(removals(history, now: 100) == ["log 10-20", "base 10"])
-        #expect(removals(history, now: 150) == ["log 10-20", "base 10", "log 20-30", "base 20"], "the present state stays")
+        #expect(
+            removals(history, now: 150) == ["log 10-20", "base 10", "log 20-30", "base 20"], "the present state stays")
     }
 
     @Test("The log after the last base expires only once a newer base exists, but yields to the budget")
@@ -96,7 +102,9 @@ struct RetentionPolicyTests {
         #expect(removals(log + [base(15), base(30)]) == ["log 0-10", "log 10-20", "base 15", "log 20-30"])
         #expect(removals([base(15)]) == [] && removals([base(15), base(30)]) == ["base 15"], "after a gap")
         #expect(removals(log, budget(20)) == ["log 0-10"])
-        #expect(removals([segment(0, 10), segment(20, 30)]) == ["log 0-10", "log 20-30"], "the state cannot be rebuilt anyway")
+        #expect(
+            removals([segment(0, 10), segment(20, 30)]) == ["log 0-10", "log 20-30"],
+            "the state cannot be rebuilt anyway")
     }
 
     @Test("An archive needs a base if only segments that it will not receive lead to the present")
@@ -109,12 +117,14 @@ struct RetentionPolicyTests {
         #expect(progress.needsBase(renumbered, staged: nil, wallTime: 1))
         progress.add(base(12), wallTime: 1)
         #expect(
-            !progress.needsBase(contents([segment(15, 20)], state: 12), staged: nil, wallTime: 1), "it would be the same base")
+            !progress.needsBase(contents([segment(15, 20)], state: 12), staged: nil, wallTime: 1),
+            "it would be the same base")
     }
 
     @Test("Over the budget the oldest files go, but never the open segment")
     func oldestFilesGoOverBudget() {
-        let history = contents([base(10), segment(10, 20), segment(20, 30), base(30), segment(30, 40, isOpen: true)], state: 40)
+        let history = contents(
+            [base(10), segment(10, 20), segment(20, 30), base(30), segment(30, 40, isOpen: true)], state: 40)
         #expect(removals(history, budget(50)) == [])
         #expect(removals(history, budget(49)) == ["log 10-20", "base 10"])
         #expect(removals(history, budget(0)) == ["log 10-20", "base 10", "log 20-30", "base 30"])
@@ -127,7 +137,8 @@ struct RetentionPolicyTests {
         #expect(removals(history, budget(15), shipping: .due) == [])
         #expect(removals(history, budget(15), shipping: .overdue) == ["log 0-10"])
         let large = contents([segment(0, 10, bytes: 5 * megabyte), segment(10, 20)], state: 20)
-        #expect(removals(large, budget(free: 0), shipping: .due) == ["log 0-10"], "removing the small one would not help")
+        #expect(
+            removals(large, budget(free: 0), shipping: .due) == ["log 0-10"], "removing the small one would not help")
     }
 
     @Test func historyGivesWayToOtherProgramsAfterADelayAndToItsMemberAtOnce() {
@@ -138,7 +149,8 @@ struct RetentionPolicyTests {
             let taken = space.record(
                 freeBytes: free, historyBytes: history, otherOwnBytes: own * megabyte,
                 at: MonotonicTime(seconds * HistorySettings.second))
-            return HistoryBudget(maxBytes: .max, freeBytes: free, historyBytes: history, recentlyTakenBytes: taken).keptBytes
+            return HistoryBudget(maxBytes: .max, freeBytes: free, historyBytes: history, recentlyTakenBytes: taken)
+                .keptBytes
                 / megabyte
         }
         #expect(kept(free: 0, at: 0) >= 100, "a start on a full disk")
@@ -176,7 +188,8 @@ struct RetentionPolicyTests {
     func unassignedFilesGetFollowingTimeline() {
         let early = [base(10, timeline: 0), segment(10, 12, timeline: 0)]
         #expect(contents(early, state: 12, timeline: 0).segments.map(\.timeline) == [0])
-        let later = contents(early + [segment(12, 20, timeline: 8), segment(20, 30, timeline: 9)], state: 30, timeline: 9)
+        let later = contents(
+            early + [segment(12, 20, timeline: 8), segment(20, 30, timeline: 9)], state: 30, timeline: 9)
         #expect(later.segments.map(\.timeline) == [8, 8, 9] && later.bases.map(\.timeline) == [8])
     }
 
@@ -185,7 +198,8 @@ struct RetentionPolicyTests {
         var progress = ArchiveProgress()
         func needsBase(_ items: [HistoryItem], state: UInt64, timeline: UInt32 = 7, hours: Int64 = 1) -> Bool {
             progress.needsBase(
-                contents(items, state: state, timeline: timeline), staged: nil, wallTime: hours * 3600 * HistorySettings.second)
+                contents(items, state: state, timeline: timeline), staged: nil,
+                wallTime: hours * 3600 * HistorySettings.second)
         }
         #expect(!needsBase([segment(0, 10)], state: 10) && needsBase([segment(5, 10)], state: 10))
         progress.add(segment(0, 10), wallTime: 1)

@@ -43,7 +43,8 @@ struct SegmentClosingTests {
         let directory = temporary.file("history")
         fixture.stateMachine.isRecording = true
         fixture.store.history = HistoryWriter(directory: directory, identity: Logs.identity)
-        let payload = MVCCCodec.encode(.operation(.put(PutRequest(key: [1], value: [2]))), time: 1, client: [], request: 1)
+        let payload = MVCCCodec.encode(
+            .operation(.put(PutRequest(key: [1], value: [2]))), time: 1, client: [], request: 1)
         _ = try fixture.stateMachine.apply(LogEntry(index: 1, term: 1, payload: payload))
         try fixture.flush()
         let file = try #require(HistoryFile.all(in: directory).first)

@@ -19,7 +19,8 @@ struct SegmentPageSizeTests {
         fixture.stateMachine.isRecording = true
         fixture.store.history = HistoryWriter(directory: directory, identity: Logs.identity)
         for (index, isLarge) in zip(UInt64(1)..., [false, true, false, true, true, true]) {
-            let put = PutRequest(key: [1], value: [UInt8](repeating: 7, count: isLarge ? SegmentWriter.largeFlushBytes : 1))
+            let put = PutRequest(
+                key: [1], value: [UInt8](repeating: 7, count: isLarge ? SegmentWriter.largeFlushBytes : 1))
             let payload = MVCCCodec.encode(.operation(.put(put)), time: 1, client: [], request: index)
             _ = try fixture.stateMachine.apply(LogEntry(index: Index(index), term: 1, payload: payload))
             try fixture.flush()
@@ -34,7 +35,8 @@ struct SegmentPageSizeTests {
         fixture.stateMachine.isRecording = true
         fixture.store.history = HistoryWriter(directory: directory, identity: Logs.identity)
         for index in 1...10 as ClosedRange<UInt64> {
-            let put = PutRequest(key: [1], value: [UInt8](repeating: 7, count: index == 1 ? SegmentWriter.largeFlushBytes : 1))
+            let put = PutRequest(
+                key: [1], value: [UInt8](repeating: 7, count: index == 1 ? SegmentWriter.largeFlushBytes : 1))
             let payload = MVCCCodec.encode(.operation(.put(put)), time: 1, client: [], request: index)
             _ = try fixture.stateMachine.apply(LogEntry(index: Index(index), term: 1, payload: payload))
             try fixture.flush()
@@ -80,7 +82,10 @@ struct SegmentPageSizeTests {
         }
         let segments = SegmentCatalog(directory: directory).list().segments
         #expect(segments.map(\.header.end.index) == [10, 11])
-        #expect(try segments.map { pageBytes([UInt8](try Data(contentsOf: URL(fileURLWithPath: $0.path)))) } == [4096, 65536])
+        #expect(
+            try segments.map { pageBytes([UInt8](try Data(contentsOf: URL(fileURLWithPath: $0.path)))) } == [
+                4096, 65536,
+            ])
         for segment in segments { try segment.open().verify() }
     }
 }

@@ -28,7 +28,8 @@ struct StoreViewTests {
         for index in indexes {
             let partial = KeySelection.samples[2 + Int(index) % (KeySelection.samples.count - 2)]
             for selection in [.all(.v2), .all(.v3), partial] {
-                try #require(try view.keys(selection, at: index) == model.keys(selection, at: index), "\(selection) at \(index)")
+                try #require(
+                    try view.keys(selection, at: index) == model.keys(selection, at: index), "\(selection) at \(index)")
             }
         }
     }
@@ -56,7 +57,9 @@ struct StoreViewTests {
             let totals = activity.map { $0.written + $0.removed }
             #expect(totals == [early, 0, expected.count - early])
         }
-        #expect(throws: HistoryError.notYet(model[model.last].position)) { try view.keys(.all(.v3), at: model.last + 1) }
+        #expect(throws: HistoryError.notYet(model[model.last].position)) {
+            try view.keys(.all(.v3), at: model.last + 1)
+        }
         #expect(try files() == before)
     }
 
@@ -64,7 +67,9 @@ struct StoreViewTests {
     func archiveHasEveryStateThatABaseReachesAndRejectsTheOthers(seed: UInt64) throws {
         let member = try makeMember(seed, .init(hasGaps: true, hasBases: true))
         let view = try StoreView(member.makeArchive())
-        let anchored = RecordingMember.windows(of: member.recorded).filter { ([0] + member.bases).contains(where: $0.contains) }
+        let anchored = RecordingMember.windows(of: member.recorded).filter {
+            ([0] + member.bases).contains(where: $0.contains)
+        }
         let readable = Set(anchored.joined()).union(member.bases)
         try expectStates(of: view, member.model, at: readable.sorted())
         for index in 0...member.model.last where !readable.contains(index) {
@@ -111,7 +116,9 @@ struct StoreViewTests {
         try member.stop()
         try FileOperations.remove(member.directory.stateDatabase)
         let view = try StoreView(member.directory.path)
-        for moment in [nil, Moment.time(.max - 1)] { #expect(throws: HistoryError.self) { try view.index(at: moment, in: .v3) } }
+        for moment in [nil, Moment.time(.max - 1)] {
+            #expect(throws: HistoryError.self) { try view.index(at: moment, in: .v3) }
+        }
         try expectStates(of: view, member.model, at: [view.index(at: .index(50), in: .v3)])
     }
 
@@ -159,7 +166,8 @@ struct StoreViewTests {
         }
         #expect(store.lastIndex == 120)
         for index in [10, 80, 100, 120] as [UInt64] { #expect(try keys(at: index) == model.keys(.all(.v2), at: index)) }
-        try FileOperations.remove(member.directory.history + "/" + HistoryFile.all(in: member.directory.history)[0].name)
+        try FileOperations.remove(
+            member.directory.history + "/" + HistoryFile.all(in: member.directory.history)[0].name)
         #expect(throws: HistoryError.self) { try keys(at: 0) }
     }
 

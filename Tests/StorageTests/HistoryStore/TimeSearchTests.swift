@@ -8,7 +8,9 @@ struct TimeSearchTests {
     /// The entries have the indexes from 1 on. Times are in minutes.
     private func resolve(_ time: Int64, in times: [Int64], steps: [Int: Int64] = [:]) -> String {
         let minute: Int64 = 60_000_000_000
-        let steps = steps.sorted(by: <).map { ClockStep(index: UInt64($0), time: times[$0 - 1] * minute, size: $1 * minute) }
+        let steps = steps.sorted(by: <).map {
+            ClockStep(index: UInt64($0), time: times[$0 - 1] * minute, size: $1 * minute)
+        }
         do throws(HistoryError) {
             let index = try TimeSearch.index(at: time * minute, steps: steps, last: UInt64(times.count)) { search in
                 for (offset, time) in times.enumerated() { search.addEntry(UInt64(offset + 1), time: time * minute) }

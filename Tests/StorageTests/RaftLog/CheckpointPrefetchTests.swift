@@ -27,7 +27,9 @@ struct CheckpointPrefetchTests {
         let frames = try #require(store.connection.walEnd).position.frames
         try #require(frames > 2 * 4096, "three regions of the index")
         let wal = try Files.read(path + "-wal")
-        let expected = (0..<frames).map { wal[(32 + $0 * Logs.frameBytes)...].prefix(4).reduce(0) { $0 << 8 | UInt32($1) } }
+        let expected = (0..<frames).map {
+            wal[(32 + $0 * Logs.frameBytes)...].prefix(4).reduce(0) { $0 << 8 | UInt32($1) }
+        }
         #expect(store.connection.pages(ofFrames: 0..<frames) == expected)
         #expect(store.connection.pages(ofFrames: 4100..<frames) == Array(expected[4100...]))
     }

@@ -80,7 +80,9 @@ struct HardStateTests {
         #expect(try corruption(path).location == "table hard_state, checksum")
     }
 
-    @Test("A modified compaction point is detected", arguments: ["term = 2", "checksum = checksum + 1", "row_checksum = 0"])
+    @Test(
+        "A modified compaction point is detected",
+        arguments: ["term = 2", "checksum = checksum + 1", "row_checksum = 0"])
     func modifiedCompactionPointFailsChecksum(assignment: String) throws {
         try edit("UPDATE snapshots SET \(assignment)", path)
         #expect(try corruption(path).location == "table snapshots, index 2")

@@ -30,7 +30,8 @@ private struct CrashedLog {
         checkpointed = store.tail.position.index
         var commits: [(Int, Index)] = []
         var next: UInt64 = 401
-        // Small transactions, one with many rows, and two with overflow pages. The last one crosses a page cache boundary.
+        // Small transactions, one with many rows, and two with overflow pages. The last one crosses a page cache
+        // boundary.
         for sizes in [[5], [5], [700, 700, 700, 700, 700, 700, 700], [5], [9000], [5, 5], [5], [5000]] {
             try store.write(
                 nil,
@@ -103,11 +104,14 @@ struct TornTailTests {
         }
     }
 
-    @Test("With garbage from any offset on, complete transactions survive or corruption is reported", arguments: [0x00, 0x5a])
+    @Test(
+        "With garbage from any offset on, complete transactions survive or corruption is reported",
+        arguments: [0x00, 0x5a])
     func garbageTailKeepsCompleteTransactionsOrIsReported(byte: UInt8) throws {
         // Each frame has six offsets, so a step of five reaches all kinds.
         for (number, position) in offsets.dropFirst(4).enumerated() where number % Soak.count(5, soak: 1) == 0 {
-            let wal = Array(log.image.wal[..<position]) + [UInt8](repeating: byte, count: log.image.wal.count - position)
+            let wal =
+                Array(log.image.wal[..<position]) + [UInt8](repeating: byte, count: log.image.wal.count - position)
             let durable = log.lastDurableIndex(position)
             do {
                 let (entries, _) = try open(wal)
@@ -140,7 +144,8 @@ struct TornTailTests {
         try store.write(HardState(term: 7, vote: Logs.identity.member, commit: 0), [])
         var image = try DiskImage(of: source)
         let frames = (image.wal.count - 32) / Logs.frameBytes
-        let last = try #require((0..<frames).last { image.wal[32 + $0 * Logs.frameBytes + 3] == UInt8(WALFile.hardStatePage) })
+        let last = try #require(
+            (0..<frames).last { image.wal[32 + $0 * Logs.frameBytes + 3] == UInt8(WALFile.hardStatePage) })
         // The row is the page's last cell. Its term is the byte with value 7, which was 6 before.
         let start = 32 + last * Logs.frameBytes + 24
         let page = image.wal[start..<(start + 1024)]
@@ -163,14 +168,16 @@ struct TornTailTests {
     @Test("After a power loss, an old page under a new header is a torn write, however small the difference")
     func almostEqualPageAfterPowerLossIsTornWrite() throws {
         let start = log.commits[log.commits.count - 2].walBytes
-        for position in stride(from: start + 24, to: log.image.wal.count, by: 97) where (position - 32) % Logs.frameBytes >= 24 {
+        for position in stride(from: start + 24, to: log.image.wal.count, by: 97)
+        where (position - 32) % Logs.frameBytes >= 24 {
             var image = log.image
             image.wal[position] ^= 1
             try image.restore(to: path)
             // A kill splits a write only at a page cache boundary.
             let frame = 32 + (position - 32) / Logs.frameBytes * Logs.frameBytes
             let isDetectable = position < (frame / 4096 + 1) * 4096
-            #expect(try WALFile.inspect(path + "-wal").isCorrupted == isDetectable, "byte \(position): no power was lost")
+            #expect(
+                try WALFile.inspect(path + "-wal").isCorrupted == isDetectable, "byte \(position): no power was lost")
             guard case .torn = try WALFile.inspect(path + "-wal", afterPowerLoss: true) else {
                 Issue.record("byte \(position): \(try WALFile.inspect(path + "-wal", afterPowerLoss: true))")
                 continue
@@ -194,8 +201,8 @@ struct TornTailTests {
         try store.write(nil, [Logs.entry(2, value: [UInt8](repeating: 0x76, count: 9000))])
         var image = try DiskImage(of: source)
         #expect(image.wal.count >= start + 3 * Logs.frameBytes)
-        // The transaction failed, and the disk was too full to restart the WAL. Of the next, single-page transaction only the
-        // header was written.
+        // The transaction failed, and the disk was too full to restart the WAL. Of the next, single-page transaction
+        // only the header was written.
         image.wal.replaceSubrange((start + 4)..<(start + 8), with: [0, 0, 0, 9])
         image.wal.replaceSubrange((start + 16)..<(start + 24), with: [1, 2, 3, 4, 5, 6, 7, 8])
         try image.restore(to: path)
@@ -289,7 +296,9 @@ struct FlippedByteTests {
         }
     }
 
-    @Test("A bit flip in the database file is reported with the file name, or changes nothing", arguments: Soak.seeds(1, soak: 3))
+    @Test(
+        "A bit flip in the database file is reported with the file name, or changes nothing",
+        arguments: Soak.seeds(1, soak: 3))
     func bitFlipInDatabaseFileIsReportedOrHarmless(seed: UInt64) throws {
         var generator = SeededGenerator(seed: seed)
         var found = 0

@@ -127,7 +127,9 @@ struct LogStartupQueryTests {
         }
         let termRuns = try store.termRuns()
         #expect(termRuns.runs.map { LogPosition(index: $0.first, term: $0.term) } == expected, "seed \(seed)")
-        #expect(termRuns.compacted == store.compactionPoint.position && termRuns.last == store.tail.position, "seed \(seed)")
+        #expect(
+            termRuns.compacted == store.compactionPoint.position && termRuns.last == store.tail.position, "seed \(seed)"
+        )
     }
 
     @Test("Only configuration changes are returned, for any applied index")
@@ -159,7 +161,9 @@ struct LogStartupQueryTests {
 
     @Test("Initial members write identical logs regardless of member order; a joining member's log is empty")
     func initialMembersWriteIdenticalLogs() throws {
-        let members = (1...3).map { Member(id: MemberID(UInt64($0) * 7 % 5), name: "m\($0)", peerURLs: ["http://m\($0):2380"]) }
+        let members = (1...3).map {
+            Member(id: MemberID(UInt64($0) * 7 % 5), name: "m\($0)", peerURLs: ["http://m\($0):2380"])
+        }
         var tails: [ChainLink] = []
         for (number, member) in members.enumerated() {
             let file = directory.file("founder-\(number).db")
@@ -168,7 +172,8 @@ struct LogStartupQueryTests {
                 members: number == 1 ? members.reversed() : members)
             let store = try LogStore(file)
             #expect(store.hardState == HardState(term: 1, commit: 3) && store.committed == 3)
-            #expect(try store.configurationChanges(applied: 0).map(\.1) == members.map(\.id).sorted().map { .addVoter($0) })
+            #expect(
+                try store.configurationChanges(applied: 0).map(\.1) == members.map(\.id).sorted().map { .addVoter($0) })
             tails.append(store.tail)
             let fixture = try StateFixture(directory.file("tree-\(number).db"))
             for entry in try Logs.contents(of: store) { _ = try fixture.stateMachine.apply(entry) }

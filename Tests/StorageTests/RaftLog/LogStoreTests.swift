@@ -47,7 +47,8 @@ struct LogStoreTests {
         let store = try LogStore(path)
         for index: UInt64 in 1...4000 {
             try store.write(
-                HardState(term: 5, commit: Index(index)), [Logs.entry(index, value: [UInt8](repeating: 0x78, count: 500))])
+                HardState(term: 5, commit: Index(index)),
+                [Logs.entry(index, value: [UInt8](repeating: 0x78, count: 500))])
             try store.checkpointIfDue()
         }
         let copied = try Connection(path, as: .immutable).integer("SELECT count(*) FROM log") ?? 0
@@ -130,15 +131,19 @@ struct LogStoreTests {
     @Test(
         "Modified rows are detected, and their location is reported",
         arguments: [
-            ("DELETE FROM log WHERE \"index\" = 7", "index 7"), ("UPDATE log SET value = 'x' WHERE \"index\" = 5", "index 5"),
+            ("DELETE FROM log WHERE \"index\" = 7", "index 7"),
+            ("UPDATE log SET value = 'x' WHERE \"index\" = 5", "index 5"),
             ("UPDATE log SET term = 0 WHERE \"index\" = 9", "index 9"),
             ("UPDATE log SET time = time + 1 WHERE \"index\" = 20", "index 20"),
             ("UPDATE log SET checksum = checksum + 1 WHERE \"index\" = 3", "index 3"),
             ("UPDATE log SET kind = 256 WHERE \"index\" = 4", "index 4"),
             ("UPDATE log SET checksum = -1 WHERE \"index\" = 6", "index 6"),
-            ("UPDATE log SET \"index\" = 100 WHERE \"index\" = 20", "index 20"), ("DELETE FROM identity", "table identity"),
-            ("UPDATE identity SET member_id = 'xyz'", "table identity"), ("UPDATE hard_state SET term = -1", "table hard_state"),
-            ("DELETE FROM hard_state", "table hard_state"), ("INSERT INTO snapshots VALUES (5, 1, -7, '', 0)", "table snapshots"),
+            ("UPDATE log SET \"index\" = 100 WHERE \"index\" = 20", "index 20"),
+            ("DELETE FROM identity", "table identity"),
+            ("UPDATE identity SET member_id = 'xyz'", "table identity"),
+            ("UPDATE hard_state SET term = -1", "table hard_state"),
+            ("DELETE FROM hard_state", "table hard_state"),
+            ("INSERT INTO snapshots VALUES (5, 1, -7, '', 0)", "table snapshots"),
             ("INSERT INTO snapshots VALUES (5, 1, 12345, '', 0)", "table snapshots, index 5"),
             ("UPDATE hard_state SET term = 0", "table hard_state, checksum"),
             ("UPDATE hard_state SET \"commit\" = 21", "table hard_state, checksum"),
@@ -222,9 +227,12 @@ struct LogCompactionTests {
             let reopened = try LogStore(crashed)
             #expect(reopened.compactionPoint == store.compactionPoint)
             #expect(
-                reopened.compactionPoint.position.index.value == min(UInt64(steps) * LogStore.compactionStepRows, target.value))
+                reopened.compactionPoint.position.index.value
+                    == min(UInt64(steps) * LogStore.compactionStepRows, target.value))
             #expect(reopened.tail == store.tail)
-            #expect(try Logs.contents(of: reopened) == Logs.entries((reopened.compactionPoint.position.index.value + 1)...total))
+            #expect(
+                try Logs.contents(of: reopened)
+                    == Logs.entries((reopened.compactionPoint.position.index.value + 1)...total))
             try reopened.write(nil, [Logs.entry(total + 1)])
             // Compaction can resume where it stopped.
             while try !reopened.compactStep(upTo: target) {}

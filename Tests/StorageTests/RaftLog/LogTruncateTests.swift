@@ -89,11 +89,14 @@ struct LogTruncateTests {
         let crashes = CrashImages(of: [path], into: directory)
         try crashes.observe { try store.write(nil, truncateFrom: 6, Logs.entries(6...6, term: 2)) }
         #expect(
-            crashes.names == ["log.append.begin", "log.truncate.deleted", "log.append.before-commit", "log.append.after-commit"])
+            crashes.names == [
+                "log.append.begin", "log.truncate.deleted", "log.append.before-commit", "log.append.after-commit",
+            ])
         for (name, files) in crashes.images {
             let contents = try Logs.contents(of: LogStore(files[0]))
             let isNew = name == "log.append.after-commit"
-            #expect(contents == (isNew ? Logs.entries(1...5) + [Logs.entry(6, term: 2)] : Logs.entries(1...10)), "\(name)")
+            #expect(
+                contents == (isNew ? Logs.entries(1...5) + [Logs.entry(6, term: 2)] : Logs.entries(1...10)), "\(name)")
         }
     }
 }

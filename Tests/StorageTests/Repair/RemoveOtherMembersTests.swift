@@ -29,7 +29,8 @@ struct RemoveOtherMembersTests {
         let entries = changes.enumerated().map {
             LogEntry(index: Index(UInt64($0 + 1)), term: 3, payload: MembershipCodec.encode($1, time: 0, request: 0))
         }
-        try store.write(HardState(term: 7, vote: MemberID(0xb), commit: Index(UInt64(changes.count - uncommitted))), entries)
+        try store.write(
+            HardState(term: 7, vote: MemberID(0xb), commit: Index(UInt64(changes.count - uncommitted))), entries)
         return store
     }
 
@@ -40,7 +41,8 @@ struct RemoveOtherMembersTests {
     @Test("All other members are removed, even uncommitted ones, and the whole log is committed in a new term")
     func otherMembersAreRemovedInNewCommittedTerm() throws {
         let store = try log(
-            [.add(member(0xa)), .add(member(0xb)), .add(member(0xc)), .remove(MemberID(0xb)), .add(member(0xd))], uncommitted: 2)
+            [.add(member(0xa)), .add(member(0xb)), .add(member(0xc)), .remove(MemberID(0xb)), .add(member(0xd))],
+            uncommitted: 2)
         #expect(try store.removeOtherMembers(members: [], applied: 0, peerURLs: []))
         #expect(try changes(in: store, after: 5) == [.remove(MemberID(0xc)), .remove(MemberID(0xd))])
         #expect(store.hardState == HardState(term: 8, vote: localID, commit: 7))

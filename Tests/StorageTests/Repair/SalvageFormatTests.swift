@@ -28,13 +28,15 @@ struct SalvageFormatTests {
         var bytes = try Files.read(file)
         for page in pages + [Int(root)] { bytes[(page - 1) * 4096 + 200] ^= 1 }
         try Files.write(bytes, to: file)
-        let salvage = try StateSalvage(file, log: nil, history: nil, scratch: directory.file("scratch.db"), progress: nil)
+        let salvage = try StateSalvage(
+            file, log: nil, history: nil, scratch: directory.file("scratch.db"), progress: nil)
         return try salvage.write(to: directory.file("backup.db"), mayDropAuth: false).losses.problems
     }
 
     @Test func laterFormatIsRejected() throws {
         let later = Migration(
-            number: 999, format: 2, title: "later", sql: "CREATE TABLE later(x)", applicationID: Schema.state[0].applicationID)
+            number: 999, format: 2, title: "later", sql: "CREATE TABLE later(x)",
+            applicationID: Schema.state[0].applicationID)
         try Migrator.apply(later, to: database)
         let failure = try #require(throws: StorageError.self) { try salvage() }
         #expect("\(failure)".contains("has schema number 999"))

@@ -50,7 +50,9 @@ struct ScrubTests {
         let path = temporary.file("tree.db")
         try makeState(path).close()
         let earlier = try edit(
-            path, "ALTER TABLE state ADD filler BLOB; UPDATE state SET filler = zeroblob(80000); UPDATE state SET filler = NULL")
+            path,
+            "ALTER TABLE state ADD filler BLOB; UPDATE state SET filler = zeroblob(80000); UPDATE state SET filler = NULL"
+        )
         var bytes = try edit(path, "UPDATE state SET filler = zeroblob(20000)")
         try StateCheck.run(path)
         // The header has the number of the first trunk page of the freelist at offset 32.
@@ -65,7 +67,8 @@ struct ScrubTests {
         let path = temporary.file("tree.db")
         try makeState(path).close()
         let earlier = try edit(
-            path, "ALTER TABLE state ADD filler BLOB; UPDATE state SET filler = zeroblob(20000); PRAGMA incremental_vacuum")
+            path,
+            "ALTER TABLE state ADD filler BLOB; UPDATE state SET filler = zeroblob(20000); PRAGMA incremental_vacuum")
         var bytes = try edit(path, "UPDATE state SET filler = NULL")
         try StateCheck.run(path)
         bytes[..<4096] = earlier[..<4096]
@@ -99,13 +102,15 @@ struct ScrubTests {
         #expect(try StateCheck.run(store.path) == state && !leftovers.isEmpty)
     }
 
-    /// A wrong count would make a sound member heal. The sizes lie around the second page of the pointer map, number 820.
+    /// A wrong count would make a sound member heal. The sizes lie around the second page of the pointer map, number
+    /// 820.
     @Test func soundFileOfAnySizePassesTheCountOfPages() throws {
         let temporary = try TemporaryDirectory()
         let connection = try Connection(temporary.file("pages.db"), as: .stateWriter)
         defer { connection.close() }
         try connection.checkIntegrity()
-        try connection.execute("CREATE TABLE t(v); CREATE VIEW w AS SELECT 1; INSERT INTO t VALUES (zeroblob(810 * 4084))")
+        try connection.execute(
+            "CREATE TABLE t(v); CREATE VIEW w AS SELECT 1; INSERT INTO t VALUES (zeroblob(810 * 4084))")
         var sizes: Set<Int64> = []
         for sql in ["INSERT INTO t VALUES (zeroblob(3000))", "DELETE FROM t WHERE rowid = (SELECT max(rowid) FROM t)"] {
             for _ in 0..<12 {
@@ -146,8 +151,10 @@ struct ScrubTests {
     @Test(
         "A wrong v3 row is found although its page has a valid checksum",
         arguments: [
-            "UPDATE revisions SET value = zeroblob(500) WHERE change = 2", "UPDATE revisions SET value = x'07' WHERE change = 1",
-            "UPDATE newest SET version = 9", "DELETE FROM revisions WHERE change = 2", "DELETE FROM newest WHERE key = x'02'",
+            "UPDATE revisions SET value = zeroblob(500) WHERE change = 2",
+            "UPDATE revisions SET value = x'07' WHERE change = 1",
+            "UPDATE newest SET version = 9", "DELETE FROM revisions WHERE change = 2",
+            "DELETE FROM newest WHERE key = x'02'",
         ])
     func wrongV3RowIsFound(change: String) throws {
         let temporary = try TemporaryDirectory()

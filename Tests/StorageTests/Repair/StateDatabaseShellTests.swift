@@ -16,7 +16,8 @@ struct StateDatabaseShellTests {
 
     private static let commands = [
         "SELECT count(*) FROM nodes", "VACUUM", "ANALYZE", "REINDEX", "PRAGMA optimize=0x10002", ".dump",
-        "PRAGMA wal_checkpoint(TRUNCATE)", "PRAGMA journal_mode=DELETE", "PRAGMA incremental_vacuum", "PRAGMA user_version=1",
+        "PRAGMA wal_checkpoint(TRUNCATE)", "PRAGMA journal_mode=DELETE", "PRAGMA incremental_vacuum",
+        "PRAGMA user_version=1",
         "PRAGMA integrity_check", "UPDATE nodes SET value = 'other'",
     ]
 

@@ -120,7 +120,9 @@ struct DataDirectoryTests {
         #expect(rejection(path) == nil)
     }
 
-    @Test("An etcd directory is rejected with advice", arguments: ["member/wal/0.wal", "member/snap/db", "member/snap/0.snap"])
+    @Test(
+        "An etcd directory is rejected with advice",
+        arguments: ["member/wal/0.wal", "member/snap/db", "member/snap/0.snap"])
     func etcdDirectoryIsRejectedWithAdvice(name: String) throws {
         try FileOperations.makeDirectories(FileOperations.directoryOf(path + "/" + name))
         try Files.write([1], to: path + "/" + name)
@@ -147,7 +149,9 @@ struct DataDirectoryTests {
     /// A directory can be opened like a file, but each read fails.
     @Test func readErrorIsNotTakenForAnEmptyWALOrEndMarker() throws {
         let log = directory.file("log.db")
-        for name in [log + "-wal", LogFiles.endMarkerPath(of: log)] { try FileOperations.makeDirectories(name + "/entry") }
+        for name in [log + "-wal", LogFiles.endMarkerPath(of: log)] {
+            try FileOperations.makeDirectories(name + "/entry")
+        }
         #expect(throws: StorageError.self) { try WALFile.inspect(log + "-wal") }
         #expect(throws: StorageError.self) { try LogFiles.readEndMarker(of: log) }
         #expect(try WALFile.inspect(ofState: log).isCorrupted)
@@ -173,7 +177,9 @@ struct DataDirectoryTests {
         #expect(error?.writeStall == .diskFull)
     }
 
-    @Test("A directory that this user cannot write to is rejected", .enabled(if: geteuid() != 0, "root may write everywhere"))
+    @Test(
+        "A directory that this user cannot write to is rejected",
+        .enabled(if: geteuid() != 0, "root may write everywhere"))
     func unwritableDirectoryIsRejected() throws {
         try FileOperations.makeDirectories(path + "/member")
         chmod(path + "/member", 0o500)

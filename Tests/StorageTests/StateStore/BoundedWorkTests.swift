@@ -21,7 +21,8 @@ struct BoundedWorkTests {
     @discardableResult
     private func apply(_ command: Command, at time: Int64) throws -> AppliedOutcome {
         let payload = CommandCodec.encode(command, time: time, client: [], request: 1)
-        return try fixture.stateMachine.apply(LogEntry(index: fixture.stateMachine.applied.index.next, term: 1, payload: payload))
+        return try fixture.stateMachine.apply(
+            LogEntry(index: fixture.stateMachine.applied.index.next, term: 1, payload: payload))
     }
 
     private func set(_ path: TreePath, _ value: String = "v", expiration: Int64? = nil, at time: Int64 = 1) throws {
@@ -31,7 +32,9 @@ struct BoundedWorkTests {
         try apply(command, at: time)
     }
 
-    @Test("The listing cursor agrees with a get, including hidden and empty directories", arguments: Soak.seeds(4, soak: 12))
+    @Test(
+        "The listing cursor agrees with a get, including hidden and empty directories",
+        arguments: Soak.seeds(4, soak: 12))
     func listingCursorAgreesWithGet(seed: UInt64) throws {
         var source = CommandSource(seed: seed)
         for _ in 0..<400 { _ = try fixture.stateMachine.apply(source.entry()) }
@@ -49,7 +52,9 @@ struct BoundedWorkTests {
         try reader.beginRead()
         for path in [.root, "/a", "/a/b", "/d", "/d/_e", "/d/empty", "/d/x"] as [TreePath] {
             for recursive in [false, true] {
-                guard case .success(.directory(_, let expected)) = try fixture.stateMachine.tree.get(path, recursive: recursive)
+                guard
+                    case .success(.directory(_, let expected)) = try fixture.stateMachine.tree.get(
+                        path, recursive: recursive)
                 else { continue }
                 let cursor = try reader.makeListingCursor(path, recursive: recursive)
                 var lines: [ListedNode] = []
@@ -70,7 +75,8 @@ struct BoundedWorkTests {
         for _ in 0..<2 {
             #expect(try isWithin("/wide", nodes: 20) && !isWithin("/wide", nodes: 19))
             #expect(try isWithin("/deep", nodes: 40) && !isWithin("/deep", nodes: 39))
-            #expect(try isWithin("/deep", recursive: false, nodes: 20) && !isWithin("/deep", recursive: false, nodes: 19))
+            #expect(
+                try isWithin("/deep", recursive: false, nodes: 20) && !isWithin("/deep", recursive: false, nodes: 19))
             #expect(try isWithin("/wide", bytes: 20 * 110) && !isWithin("/wide", bytes: 20 * 100))
             #expect(try isWithin("/wide/k1", nodes: 0, bytes: 0), "a single key is not a listing")
             try fixture.flush()
@@ -106,8 +112,8 @@ struct BoundedWorkTests {
                 Issue.record("not expired")
                 return
             }
-            // The database and the buffers may each contribute a full batch, plus nodes with the same time. The backdated node
-            // makes the table rescan stored rows that are already removed, and such a batch is empty.
+            // The database and the buffers may each contribute a full batch, plus nodes with the same time. The
+            // backdated node makes the table rescan stored rows that are already removed, and such a batch is empty.
             #expect((!events.isEmpty || batches > 3) && events.count <= 2 * 20 + 4, "\(events.count)")
             expiredPaths += events.map(\.path.text)
             batches += 1
@@ -153,7 +159,8 @@ struct BoundedWorkTests {
         try fixture.flush()
         try set("/new")
         func searchEvents(_ path: TreePath, since: UInt64, _ maxEvents: Int) throws -> String {
-            switch try fixture.stateMachine.searchEvents(of: path, recursive: false, since: since, maxEvents: maxEvents) {
+            switch try fixture.stateMachine.searchEvents(of: path, recursive: false, since: since, maxEvents: maxEvents)
+            {
             case nil: "too much"
             case .nothing: "nothing"
             case .event(let event): "\(event.path.text) \(event.index)"

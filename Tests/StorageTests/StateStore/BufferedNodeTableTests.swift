@@ -34,13 +34,18 @@ struct BufferedNodeTableTests {
         var lastRejection: V2StoreError?
     }
 
-    private func compare(_ fixture: StateFixture, _ model: Model, _ source: inout CommandSource, _ context: String) throws {
-        if !fixture.stateMachine.isHashStale { #expect(fixture.stateMachine.tree.table.hash == model.hash, "\(context)") }
+    private func compare(_ fixture: StateFixture, _ model: Model, _ source: inout CommandSource, _ context: String)
+        throws
+    {
+        if !fixture.stateMachine.isHashStale {
+            #expect(fixture.stateMachine.tree.table.hash == model.hash, "\(context)")
+        }
         #expect(fixture.stateMachine.tree.index == model.tree.index, "\(context)")
         for path in [TreePath.root, source.path(), source.path(maxDepth: 2)] {
             for recursive in [false, true] {
                 #expect(
-                    try fixture.stateMachine.tree.get(path, recursive: recursive) == model.tree.get(path, recursive: recursive),
+                    try fixture.stateMachine.tree.get(path, recursive: recursive)
+                        == model.tree.get(path, recursive: recursive),
                     "\(path.text), \(context)")
             }
             #expect(
@@ -50,7 +55,9 @@ struct BufferedNodeTableTests {
         let time = (source.now + Int64.random(in: -10...30, using: &source.generator)) * 1_000_000_000
         let due = try fixture.stateMachine.tree.table.due(at: time)
         let expected = model.tree.table.due(at: time)
-        #expect(due.map(\.path) == expected.map(\.path) && due.map(\.expiration) == expected.map(\.expiration), "due, \(context)")
+        #expect(
+            due.map(\.path) == expected.map(\.path) && due.map(\.expiration) == expected.map(\.expiration),
+            "due, \(context)")
         let earliest = expected.first?.expiration ?? model.tree.table.due(at: .max).first?.expiration
         if let earliest {
             #expect(
@@ -123,7 +130,8 @@ struct BufferedNodeTableTests {
             command.value = operation == .set ? Array("\(index)".utf8) : []
             if operation == .set, index % 2 == 0 { command.expiration = Int64(index) }
             let entry = LogEntry(
-                index: Index(index), term: 1, payload: CommandCodec.encode(command, time: 1, client: [], request: index))
+                index: Index(index), term: 1, payload: CommandCodec.encode(command, time: 1, client: [], request: index)
+            )
             _ = try model.apply(entry)
             _ = try fixture.stateMachine.apply(entry)
         }
@@ -151,7 +159,8 @@ struct BufferedNodeTableTests {
                     "pattern \(pattern)")
             }
             #expect(
-                try fixture.stateMachine.tree.table.due(at: 100).map(\.path) == model.tree.table.due(at: 100).map(\.path),
+                try fixture.stateMachine.tree.table.due(at: 100).map(\.path)
+                    == model.tree.table.due(at: 100).map(\.path),
                 "pattern \(pattern)")
             if !fixture.stateMachine.isHashStale {
                 #expect(fixture.stateMachine.tree.table.hash == model.hash, "pattern \(pattern), step \(number)")
@@ -159,7 +168,9 @@ struct BufferedNodeTableTests {
         }
         try fixture.flush()
         #expect(try StateSummary(StateReader(path: fixture.path, as: .reader)).hash == model.hash, "pattern \(pattern)")
-        #expect(fixture.store.state.hash == model.hash && fixture.stateMachine.state.hash == model.hash, "pattern \(pattern)")
+        #expect(
+            fixture.store.state.hash == model.hash && fixture.stateMachine.state.hash == model.hash,
+            "pattern \(pattern)")
     }
 
     @Test("Removing a large directory visits few nodes on the apply thread", arguments: [true, false])
@@ -173,7 +184,9 @@ struct BufferedNodeTableTests {
             command.isRecursive = recursive
             command.isDirectory = operation == .delete
             return try fixture.stateMachine.apply(
-                LogEntry(index: Index(index), term: 1, payload: CommandCodec.encode(command, time: 1, client: [], request: index))
+                LogEntry(
+                    index: Index(index), term: 1,
+                    payload: CommandCodec.encode(command, time: 1, client: [], request: index))
             )
         }
         for number in 0..<5000 { _ = try apply(.set, TreePath("/d/\(number % 50)/\(number)")) }
@@ -195,7 +208,9 @@ struct BufferedNodeTableTests {
         try fixture.flush()
         #expect(!fixture.stateMachine.isHashStale)
         let summary = try StateSummary(StateReader(path: fixture.path, as: .reader))
-        #expect(summary.nodes == 1 && summary.hash == fixture.store.state.hash && summary.hash == fixture.stateMachine.state.hash)
+        #expect(
+            summary.nodes == 1 && summary.hash == fixture.store.state.hash
+                && summary.hash == fixture.stateMachine.state.hash)
     }
 
     @Test("The same log gives the same rows regardless of flush boundaries", arguments: Soak.seeds(2, soak: 6))
@@ -210,7 +225,8 @@ struct BufferedNodeTableTests {
             .clusterVersion("3.4.0"),
         ]
         for (number, change) in changes.enumerated() {
-            entries[number * 90].payload = MembershipCodec.encode(change, time: entries[number * 90].payload.time, request: 1)
+            entries[number * 90].payload = MembershipCodec.encode(
+                change, time: entries[number * 90].payload.time, request: 1)
         }
         var dumps: [[String]] = []
         for period in [500, 1, 7, 100] {
@@ -239,7 +255,8 @@ struct BufferedNodeTableTests {
         let directory = try TemporaryDirectory()
         let fixture = try StateFixture(directory.file("tree.db"))
         let one = Member(
-            id: MemberID(0xab), name: "one", peerURLs: ["http://h:2380", "http://h:2381"], clientURLs: ["http://h:2379"])
+            id: MemberID(0xab), name: "one", peerURLs: ["http://h:2380", "http://h:2381"], clientURLs: ["http://h:2379"]
+        )
         let two = Member(id: MemberID(0x9), name: "", peerURLs: ["http://i:2380"], isLearner: true)
         let changes: [MembershipChange] = [
             .add(one), .add(two), .clusterVersion("3.4.0"), .remove(MemberID(0x9)), .remove(MemberID(0x77)),

@@ -67,7 +67,8 @@ struct DetachedReadTests {
             case 2:
                 let compare = Compare(commands.keyRange(&random), .less, .version(Int64(random.below(4))))
                 let txn = Operation.txn(
-                    Txn(compares: [compare], success: [.range(request)], failure: [.range(RangeRequest(compare.range))]))
+                    Txn(compares: [compare], success: [.range(request)], failure: [.range(RangeRequest(compare.range))])
+                )
                 pending.append(SteppedRead(txn, store))
             case 7...12 where !pending.isEmpty:
                 let read = pending.remove(at: random.below(pending.count))
@@ -111,7 +112,8 @@ struct DetachedReadTests {
         try writer.execute("DELETE FROM revisions WHERE revision = \(missing)")
         #expect(throws: StorageError.self) { try read.step(on: open()) }
         let history = BufferedMVCCTable.RevisionRequest(
-            first: revision, last: 4, ranges: [KeyRange([1])], wantsPrevious: false, compacted: 0, maxChanges: 9, maxBytes: .max)
+            first: revision, last: 4, ranges: [KeyRange([1])], wantsPrevious: false, compacted: 0, maxChanges: 9,
+            maxBytes: .max)
         #expect(throws: StorageError.self) { try open().changes(history) }
     }
 
@@ -127,7 +129,8 @@ struct DetachedReadTests {
         writer.close()
         let machine = try StateMachine(reader: StateReader(path: store.path, as: .pooledReader), maxV2Events: 10)
         if !isFlushed {
-            _ = try machine.apply(LogEntry(index: 2, term: 1, payload: MVCCCodec.encode(put, time: 2, client: [], request: 2)))
+            _ = try machine.apply(
+                LogEntry(index: 2, term: 1, payload: MVCCCodec.encode(put, time: 2, client: [], request: 2)))
         }
         func events(wantsPrevious: Bool) throws -> Int {
             try machine.changes(
@@ -143,7 +146,8 @@ struct DetachedReadTests {
         var request = PutRequest(key: [1], value: [])
         request.lease = 7
         let steps: [(MVCCCommand, [[UInt8]]?)] = [
-            (.grant(lease: 7, seconds: 5), []), (.operation(.put(request)), [[1]]), (.revoke(leases: [7], isExpiry: false), nil),
+            (.grant(lease: 7, seconds: 5), []), (.operation(.put(request)), [[1]]),
+            (.revoke(leases: [7], isExpiry: false), nil),
         ]
         for (command, expected) in steps {
             try store.apply(command)

@@ -12,7 +12,8 @@ struct EventWindowTests {
     init() throws { directory = try TemporaryDirectory() }
 
     private func apply(
-        _ fixture: StateFixture, _ operation: Command.Operation, _ path: TreePath, change: (inout Command) -> Void = { _ in }
+        _ fixture: StateFixture, _ operation: Command.Operation, _ path: TreePath,
+        change: (inout Command) -> Void = { _ in }
     ) throws {
         var command = Command(operation, path)
         command.value = operation == .delete ? [] : Array("v".utf8)
@@ -22,7 +23,8 @@ struct EventWindowTests {
             LogEntry(index: index, term: 1, payload: CommandCodec.encode(command, time: 5, client: [], request: 1)))
     }
 
-    private func searchEvents(_ fixture: StateFixture, _ path: TreePath, recursive: Bool = false, since: UInt64) throws -> String
+    private func searchEvents(_ fixture: StateFixture, _ path: TreePath, recursive: Bool = false, since: UInt64) throws
+        -> String
     {
         switch try fixture.stateMachine.searchEvents(of: path, recursive: recursive, since: since) {
         case .event(let event): "\(event.action) \(event.path.text) \(event.index)"
@@ -72,7 +74,9 @@ struct EventWindowTests {
         #expect(try searchEvents(smaller, "/k", since: 56) == "set /k 56")
     }
 
-    @Test("A window of 1,000 events, as in etcd, and one of a million give the same results", arguments: [1_000, 1_000_000])
+    @Test(
+        "A window of 1,000 events, as in etcd, and one of a million give the same results",
+        arguments: [1_000, 1_000_000])
     func defaultAndLargeWindowsGiveSameResults(maxV2Events: Int) throws {
         let fixture = try StateFixture(directory.file("tree.db"), maxV2Events: maxV2Events)
         for number in 1...3000 {
@@ -97,7 +101,8 @@ struct EventWindowTests {
         try apply(fixture, .set, "/d/plain")  // 2
         try apply(fixture, .set, "/d/plain") { $0.isRefresh = true }  // 3
         let version = MembershipCodec.encode(.clusterVersion("3.4.0"), time: 5, request: 1)  // 4
-        _ = try fixture.stateMachine.apply(LogEntry(index: fixture.stateMachine.applied.index.next, term: 1, payload: version))
+        _ = try fixture.stateMachine.apply(
+            LogEntry(index: fixture.stateMachine.applied.index.next, term: 1, payload: version))
         try apply(fixture, .delete, "/d") { $0.isRecursive = true }  // 5
         try apply(fixture, .set, "/other")  // 6
         for location in ["in memory", "in the file"] {
@@ -107,7 +112,9 @@ struct EventWindowTests {
                 try searchEvents(fixture, "/d/plain", since: 3) == "delete /d 5",
                 "neither the refresh nor the version, \(location)")
             #expect(try searchEvents(fixture, "/d/never/was", since: 3) == "delete /d 5", "\(location)")
-            #expect(try searchEvents(fixture, "/d2", since: 3) == "delete /d 5", "etcd compares string prefixes, \(location)")
+            #expect(
+                try searchEvents(fixture, "/d2", since: 3) == "delete /d 5",
+                "etcd compares string prefixes, \(location)")
             #expect(try searchEvents(fixture, "/e", since: 1) == "nothing", "\(location)")
             #expect(try searchEvents(fixture, "/", recursive: true, since: 6) == "set /other 6", "\(location)")
             try fixture.restart()
@@ -161,14 +168,17 @@ struct EventWindowTests {
                 expected = "nothing"
             } else if since < oldest {
                 expected = "cleared \(oldest)"
-            } else if let event = events.first(where: { $0.index >= since && $0.matchesSearch(path: path, recursive: recursive) }
+            } else if let event = events.first(where: {
+                $0.index >= since && $0.matchesSearch(path: path, recursive: recursive)
+            }
             ) {
                 expected = "\(event.action) \(event.path.text) \(event.index)"
             } else {
                 expected = "nothing"
             }
             #expect(
-                try searchEvents(fixture, path, recursive: recursive, since: since) == expected, "seed \(seed), step \(step)")
+                try searchEvents(fixture, path, recursive: recursive, since: since) == expected,
+                "seed \(seed), step \(step)")
         }
     }
 }
@@ -194,7 +204,9 @@ struct EventWindowBytesTests {
         }
     }
 
-    @Test("Large values shrink the window to at least one event, independently of flushes and restarts", arguments: [1, 3, 1000])
+    @Test(
+        "Large values shrink the window to at least one event, independently of flushes and restarts",
+        arguments: [1, 3, 1000])
     func sizeLimitIsIndependentOfFlushesAndRestarts(flushEvery: Int) throws {
         let path = directory.file("tree.db")
         let store = try StateWriter(path, maxV2Events: 1000)
@@ -212,8 +224,8 @@ struct EventWindowBytesTests {
             }
         }
         try stateMachine.flush(to: store)
-        // Each event but the first has 8,102 bytes. Event 40 exceeds the limit alone, as does event 41, which has it as the
-        // previous value.
+        // Each event but the first has 8,102 bytes. Event 40 exceeds the limit alone, as does event 41, which has it as
+        // the previous value.
         #expect(oldest[..<12].allSatisfy { $0 == 1 } && oldest[12] == 2 && oldest[38] == 28)
         #expect(oldest[39] == 40 && oldest[40] == 41 && oldest[41] == 42 && oldest[53] == 43)
         #expect(stateMachine.eventWindow.oldest == 49 && stateMachine.eventWindow.count == 12)

@@ -83,7 +83,8 @@ struct KeyExistenceFilterTests {
             command.value = Array("\(index)".utf8)
             let payload = CommandCodec.encode(command, time: 1, client: [], request: index)
             guard
-                case .event(let event) = try fixture.stateMachine.apply(LogEntry(index: Index(index), term: 1, payload: payload))
+                case .event(let event) = try fixture.stateMachine.apply(
+                    LogEntry(index: Index(index), term: 1, payload: payload))
             else { return nil }
             return event
         }

@@ -34,7 +34,9 @@ private final class Twins {
         }
     }
 
-    func both(_ body: (StateFixture) throws -> Void) rethrows { for fixture in [large, ordinary] { try body(fixture) } }
+    func both(_ body: (StateFixture) throws -> Void) rethrows {
+        for fixture in [large, ordinary] { try body(fixture) }
+    }
 
     func apply(_ command: MVCCCommand, largeFrom keys: Int = 1, wantsPrevious: Bool = false) throws {
         let payload = MVCCCodec.encode(command, time: Int64(next), client: Array("u@\(next)".utf8), request: next)
@@ -43,12 +45,15 @@ private final class Twins {
         try both { fixture in
             fixture.stateMachine.wantsPrevious = wantsPrevious
             let outcome = try fixture.stateMachine.apply(LogEntry(index: Index(next), term: 1, payload: payload))
-            guard case .mvcc(let result, let events, let revision) = outcome else { throw StorageError.failed("\(outcome)") }
+            guard case .mvcc(let result, let events, let revision) = outcome else {
+                throw StorageError.failed("\(outcome)")
+            }
             try #require(result == expected.outcome && revision == model.current, "\(command)")
             let deletions = fixture.stateMachine.largeDeletions
             #expect(deletions.reduce(events.count) { $0 + Int($1.count) } == expected.events.count)
             for event in expected.events where !events.contains(where: { $0.state == event.state }) {
-                #expect(deletions.contains { $0.revision == event.state.modified && $0.range.contains(event.state.key) })
+                #expect(
+                    deletions.contains { $0.revision == event.state.modified && $0.range.contains(event.state.key) })
             }
         }
         largeDeletions += large.stateMachine.largeDeletions.count
@@ -89,13 +94,15 @@ private final class Twins {
                 maxBytes: 1000, pieceLimit: RangeLimit(keys: 1 + random.below(4)))
             let revisions = cursor.map { $0.revision..<$0.revision + 1 } ?? from..<found.next
             #expect(
-                found.events.allSatisfy { revisions.contains($0.state.modified) } && (cursor == nil || found.events.count <= 4))
+                found.events.allSatisfy { revisions.contains($0.state.modified) }
+                    && (cursor == nil || found.events.count <= 4))
             events = events + found.events
             from = found.next
             cursor = found.rest
             try meanwhile(random.below(60))
         }
-        let all = model.table.changes(from: first, upTo: model.current, in: KeyRange([], .open), wantsPrevious: wantsPrevious)
+        let all = model.table.changes(
+            from: first, upTo: model.current, in: KeyRange([], .open), wantsPrevious: wantsPrevious)
         try #require(events == all.filter { event in ranges.contains { $0.contains(event.state.key) } }, "\(ranges)")
     }
 
@@ -104,7 +111,8 @@ private final class Twins {
         try both { try $0.close() }
         let files = try [large, ordinary].map { fixture in
             let pointers = withPointers ? ["previous"] : []
-            let columns = ["change", "revision", "key", "created", "version", "lease", "time", "client", "value"] + pointers
+            let columns =
+                ["change", "revision", "key", "created", "version", "lease", "time", "client", "value"] + pointers
             var lines = try dump(fixture.path) + dump(fixture.path, tables: ["newest", "deleted", "leases"])
             let rows = try Connection(fixture.path, as: .reader)
             let row = columns.map { "quote(\($0))" }.joined(separator: " || ',' || ")
@@ -135,7 +143,8 @@ struct LargeDeletionTests {
     }
 
     @Test(
-        "Responses, reads, events, rows and recorded history are those of ordinary deletions", arguments: Soak.seeds(4, soak: 200)
+        "Responses, reads, events, rows and recorded history are those of ordinary deletions",
+        arguments: Soak.seeds(4, soak: 200)
     )
     func largeDeletionsAgreeWithOrdinaryOnes(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
@@ -180,13 +189,19 @@ struct LargeDeletionTests {
             case 18...21: command = .grant(lease: lease, seconds: 5)
             case 22...28:
                 let leases = [0] + twins.model.table.leases.map(\.id)
-                let puts = (0..<4).map { _ in put(commands.key(&random), lease: random.pick(leases), bytes: random.below(300)) }
+                let puts = (0..<4).map { _ in
+                    put(commands.key(&random), lease: random.pick(leases), bytes: random.below(300))
+                }
                 for put in puts { try twins.apply(.operation(put)) }
             default: command = commands.next(&random, current: current, compacted: compacted)
             }
-            if let command { try twins.apply(command, largeFrom: 1 + random.below(3), wantsPrevious: random.chance(30)) }
+            if let command {
+                try twins.apply(command, largeFrom: 1 + random.below(3), wantsPrevious: random.chance(30))
+            }
             let machine = twins.large.stateMachine
-            if !machine.isHashStale { try #require(machine.digests().last == twins.ordinary.stateMachine.digests().last) }
+            if !machine.isHashStale {
+                try #require(machine.digests().last == twins.ordinary.stateMachine.digests().last)
+            }
         }
         for revision in max(1, twins.model.compacted, twins.model.current - 100)...twins.model.current {
             var request = RangeRequest(KeyRange([], .open))
@@ -216,7 +231,8 @@ struct LargeDeletionTests {
     }
 
     @Test(arguments: [(keys: UInt8(100), isSlow: true, large: 1), (100, false, 0), (10, true, 0)], [false, true])
-    func mediumDeletionIsLargeOnlyIfReadingItIsSlow(row: (keys: UInt8, isSlow: Bool, large: Int), isLease: Bool) throws {
+    func mediumDeletionIsLargeOnlyIfReadingItIsSlow(row: (keys: UInt8, isSlow: Bool, large: Int), isLease: Bool) throws
+    {
         let twins = try Twins()
         let time = Atomic<Int64>(0)
         let step = row.isSlow ? LargeDeletionLimit.maxReadNanoseconds / 100 : 1
@@ -233,7 +249,9 @@ struct LargeDeletionTests {
         let twins = try Twins()
         func key(_ number: Int) -> [UInt8] { Array("k\(10_000 + number)".utf8) }
         func compareCounts() throws {
-            for range in [KeyRange([], .open), KeyRange(key(500), .before(key(7000))), KeyRange(key(2000), .before(key(2100)))] {
+            for range in [
+                KeyRange([], .open), KeyRange(key(500), .before(key(7000))), KeyRange(key(2000), .before(key(2100))),
+            ] {
                 var request = RangeRequest(range)
                 request.limit = 3
                 try twins.compare(request)
@@ -241,7 +259,8 @@ struct LargeDeletionTests {
         }
         try twins.apply(.grant(lease: 1, seconds: 5))
         for start in stride(from: 0, to: 8000, by: 100) {
-            try twins.apply(.operation(.txn(Txn(success: (start..<start + 100).map { put(key($0), lease: Int64($0 % 2)) }))))
+            try twins.apply(
+                .operation(.txn(Txn(success: (start..<start + 100).map { put(key($0), lease: Int64($0 % 2)) }))))
         }
         try twins.both { try $0.flush() }
         try compareCounts()

@@ -15,7 +15,8 @@ struct LeaseCheckpointTests {
     init() throws { directory = try TemporaryDirectory() }
 
     @Test func entryHasStableFormAndRejectsNegativeTimes() {
-        let command = MVCCCommand.checkpoint(LeaseCheckpoint(clock: 70, deadlines: [0x2a: 9000, 1: LeaseCheckpoint.reset]))
+        let command = MVCCCommand.checkpoint(
+            LeaseCheckpoint(clock: 70, deadlines: [0x2a: 9000, 1: LeaseCheckpoint.reset]))
         var payload = MVCCCodec.encode(command, time: 1, client: [], request: 1)
         #expect(payload.operation == 11 && payload.path == Array("70".utf8))
         #expect(payload.value == Array("0000000000000001 0\n000000000000002a 9000".utf8))
@@ -39,7 +40,8 @@ struct LeaseCheckpointTests {
             case 6: try store.apply(.revoke(leases: [lease], isExpiry: false))
             default:
                 let deadline = random.chance(30) ? LeaseCheckpoint.reset : Int64(1 + random.below(9999))
-                try store.apply(.checkpoint(LeaseCheckpoint(clock: Int64(step + random.below(9)), deadlines: [lease: deadline])))
+                try store.apply(
+                    .checkpoint(LeaseCheckpoint(clock: Int64(step + random.below(9)), deadlines: [lease: deadline])))
             }
             var found = LeaseCheckpoint(clock: store.stateMachine.leases.clock)
             for (id, lease) in store.stateMachine.leases.byID.elements {

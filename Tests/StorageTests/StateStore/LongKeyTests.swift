@@ -23,7 +23,9 @@ struct LongKeyTests {
         _ = try fixture.stateMachine.apply(LogEntry(index: index, term: 1, payload: payload))
     }
 
-    private func apply(v3 command: MVCCCommand) throws { try apply(MVCCCodec.encode(command, time: 1, client: [], request: 1)) }
+    private func apply(v3 command: MVCCCommand) throws {
+        try apply(MVCCCodec.encode(command, time: 1, client: [], request: 1))
+    }
 
     private func storeKeys() throws {
         try apply(v3: .grant(lease: 1, seconds: 100))

@@ -77,7 +77,8 @@ final class MVCCFixture {
         let maxChanges = 1 + random.below(20)
         while from <= last {
             let found = try stateMachine.changes(
-                from: from, upTo: last, maxChanges: maxChanges, maxBytes: random.below(1000), wantsPrevious: wantsPrevious,
+                from: from, upTo: last, maxChanges: maxChanges, maxBytes: random.below(1000),
+                wantsPrevious: wantsPrevious,
                 in: [range])
             #expect(found.next > from && found.next <= last + 1)
             #expect(found.events.allSatisfy { (from..<found.next).contains($0.state.modified) })
@@ -138,7 +139,9 @@ struct MVCCStorageTests {
 
     init() throws { directory = try TemporaryDirectory() }
 
-    @Test("Random histories agree with the model across flushes, compactions and restarts", arguments: Soak.seeds(6, soak: 40))
+    @Test(
+        "Random histories agree with the model across flushes, compactions and restarts",
+        arguments: Soak.seeds(6, soak: 40))
     func randomHistoriesAgreeWithModel(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         let commands = RandomCommands(keys: seed % 2 == 0 ? 8 : 40, valueBytes: 300)
@@ -171,7 +174,8 @@ struct MVCCStorageTests {
         let reader = try store.fixture.store.reader()
         #expect(try StateSummary(reader).hash == store.fixture.store.state.hash)
         let connection = try Connection(path, as: .reader)
-        #expect(try connection.integer("SELECT count(*) FROM revisions") == Int64(store.model.table.retainedChangeCount))
+        #expect(
+            try connection.integer("SELECT count(*) FROM revisions") == Int64(store.model.table.retainedChangeCount))
         try store.fixture.close()
     }
 
@@ -197,7 +201,8 @@ struct MVCCStorageTests {
                 try put(start..<(start + random.below(1500)))
             case 5:
                 let start = key(random.below(14_000))
-                try store.apply(.operation(.delete(DeleteRequest(KeyRange(start, .before(start.dropLast(2) + [0x7f]))))))
+                try store.apply(
+                    .operation(.delete(DeleteRequest(KeyRange(start, .before(start.dropLast(2) + [0x7f]))))))
             default:
                 let one = key(random.below(14_000))
                 let other = key(random.below(14_000))
@@ -208,7 +213,8 @@ struct MVCCStorageTests {
                     KeyRange(whole, .before(whole.dropLast() + [0x30])),
                     KeyRange(
                         one.lexicographicallyPrecedes(other) ? one : other,
-                        .before(one.lexicographicallyPrecedes(other) ? other : one)), KeyRange([], .open), KeyRange(one),
+                        .before(one.lexicographicallyPrecedes(other) ? other : one)), KeyRange([], .open),
+                    KeyRange(one),
                 ] {
                     var request = RangeRequest(range)
                     request.isCountOnly = true
@@ -265,12 +271,15 @@ struct MVCCStorageTests {
     @Test func compactionWritesEachPageAboutOnce() throws {
         let store = try MVCCFixture(path)
         for number in Array(0..<2000) + (0..<2000).map({ $0 * 617 % 2000 }) {
-            try store.apply(.operation(.put(PutRequest(key: Array("\(number)".utf8), value: Array(repeating: 1, count: 200)))))
+            try store.apply(
+                .operation(.put(PutRequest(key: Array("\(number)".utf8), value: Array(repeating: 1, count: 200)))))
         }
         try store.apply(.compact(revision: 4001))
         try store.fixture.flush()
         let writer = store.fixture.store
-        let bytes = try writer.measureWrittenBytes { () throws(StorageError) in while try writer.compactStep(maxChanges: 100) {} }
+        let bytes = try writer.measureWrittenBytes { () throws(StorageError) in
+            while try writer.compactStep(maxChanges: 100) {}
+        }
         #expect(writer.compactedRows == 2000 && (1..<400).contains(bytes / 4096), "\(bytes / 4096) pages")
     }
 

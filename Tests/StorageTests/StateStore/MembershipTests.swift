@@ -51,7 +51,8 @@ struct MembershipTests {
         let three = MemberID(3)
         #expect(try rejection(.add(Member(id: Self.two.id, peerURLs: ["http://c:1"]))) == .idExists(Self.two.id))
         #expect(
-            try rejection(.add(Member(id: three, peerURLs: ["http://c:1", "http://a:2"]))) == .peerURLExists("http://a:2"))
+            try rejection(.add(Member(id: three, peerURLs: ["http://c:1", "http://a:2"])))
+                == .peerURLExists("http://a:2"))
         #expect(try rejection(.remove(Self.two.id)) == nil)
         #expect(try rejection(.add(Member(id: Self.two.id, peerURLs: ["http://c:1"]))) == .idWasRemoved(Self.two.id))
         #expect(try rejection(.add(Member(id: three, peerURLs: ["http://b:1"]))) == nil)
@@ -64,11 +65,16 @@ struct MembershipTests {
         #expect(try rejection(.add(local)) == nil)
         let add = MembershipChange.add(Member(id: MemberID(4), peerURLs: ["http://[0::1]:01"]))
         let update = MembershipChange.update(Self.one.id, peerURLs: ["http://A.:1", "http://B:1"])
-        #expect(MembershipRules.canonicalURLConflict(add, in: fixture.stateMachine.members) == .peerURLExists("http://[0::1]:01"))
-        #expect(MembershipRules.canonicalURLConflict(update, in: fixture.stateMachine.members) == .peerURLExists("http://B:1"))
+        #expect(
+            MembershipRules.canonicalURLConflict(add, in: fixture.stateMachine.members)
+                == .peerURLExists("http://[0::1]:01"))
+        #expect(
+            MembershipRules.canonicalURLConflict(update, in: fixture.stateMachine.members)
+                == .peerURLExists("http://B:1"))
         let own = MembershipChange.update(local.id, peerURLs: ["http://[0::1]:1"])
         #expect(
-            MembershipRules.canonicalURLConflict(own, in: fixture.stateMachine.members) == nil, "a member may rewrite its own URL"
+            MembershipRules.canonicalURLConflict(own, in: fixture.stateMachine.members) == nil,
+            "a member may rewrite its own URL"
         )
         #expect(try rejection(add, isVoid: true) == .peerURLExists("http://[0::1]:01"))
         #expect(try rejection(update, isVoid: true) == .peerURLExists("http://B:1"))
@@ -82,7 +88,8 @@ struct MembershipTests {
         #expect(try rejection(.publish(MemberID(9), name: "x", clientURLs: [])) == .unknownID(MemberID(9)))
         #expect(try rejection(.update(Self.one.id, peerURLs: ["http://b:1"])) == .peerURLExists("http://b:1"))
         #expect(
-            try rejection(.update(Self.one.id, peerURLs: ["http://a:2", "http://a:3"])) == nil, "a member may keep its own URL")
+            try rejection(.update(Self.one.id, peerURLs: ["http://a:2", "http://a:3"])) == nil,
+            "a member may keep its own URL")
         #expect(try rejection(.remove(Self.two.id)) == nil)
         #expect(try rejection(.remove(Self.two.id)) == .idWasRemoved(Self.two.id))
         #expect(try rejection(.update(Self.two.id, peerURLs: ["http://y:1"])) == .idWasRemoved(Self.two.id))
@@ -98,7 +105,8 @@ struct MembershipTests {
         #expect(MembershipRules.rejection(of: another, in: members) == nil)
         #expect([1, 2].map { MembershipRules.exceedsLearners(another, in: members, max: $0) } == [true, false])
         try fixture.flush()
-        #expect(try fixture.reader.configuration() == Configuration(voters: [Self.one.id, Self.two.id], learners: [three]))
+        #expect(
+            try fixture.reader.configuration() == Configuration(voters: [Self.one.id, Self.two.id], learners: [three]))
         #expect(try rejection(.publish(three, name: "three", clientURLs: ["http://c:2"])) == nil)
         #expect(try rejection(.add(Member(id: three, peerURLs: []))) == nil)
         #expect(
@@ -113,8 +121,11 @@ struct MembershipTests {
     func voidedChangeHasNoEffect() throws {
         #expect(try rejection(.remove(Self.two.id), isVoid: true) == .notNow)
         #expect(try rejection(.remove(MemberID(9)), isVoid: true) == .unknownID(MemberID(9)))
-        #expect(MembershipCodec.encode(.remove(Self.two.id), time: 1, request: 1).configurationChange == .remove(Self.two.id))
         #expect(
-            MembershipCodec.voided(MembershipCodec.encode(.remove(Self.two.id), time: 1, request: 1)).configurationChange == nil)
+            MembershipCodec.encode(.remove(Self.two.id), time: 1, request: 1).configurationChange
+                == .remove(Self.two.id))
+        #expect(
+            MembershipCodec.voided(MembershipCodec.encode(.remove(Self.two.id), time: 1, request: 1))
+                .configurationChange == nil)
     }
 }

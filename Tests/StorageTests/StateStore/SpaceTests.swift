@@ -23,11 +23,13 @@ struct SpaceTests {
     private func makeMostlyFreeDatabase() throws -> StateFixture {
         let fixture = try StateFixture(path, maxV2Events: 1)
         for index in UInt64(1)...2048 {
-            _ = try fixture.stateMachine.apply(Logs.entry(index, value: Array(repeating: UInt8(ascii: "v"), count: 4096)))
+            _ = try fixture.stateMachine.apply(
+                Logs.entry(index, value: Array(repeating: UInt8(ascii: "v"), count: 4096)))
             if index % 512 == 0 { try fixture.flush() }
         }
         for index in UInt64(1)...2000 {
-            let payload = CommandCodec.encode(Command(.delete, TreePath("/key/\(index)")), time: 1, client: [], request: 1)
+            let payload = CommandCodec.encode(
+                Command(.delete, TreePath("/key/\(index)")), time: 1, client: [], request: 1)
             _ = try fixture.stateMachine.apply(LogEntry(index: Index(2048 + index), term: 1, payload: payload))
         }
         try fixture.flush()
@@ -35,7 +37,10 @@ struct SpaceTests {
     }
 
     private func pages(_ store: StateWriter) throws -> (all: Int64, free: Int64) {
-        (try store.connection.integer("PRAGMA page_count") ?? 0, try store.connection.integer("PRAGMA freelist_count") ?? 0)
+        (
+            try store.connection.integer("PRAGMA page_count") ?? 0,
+            try store.connection.integer("PRAGMA freelist_count") ?? 0
+        )
     }
 
     @Test("When idle, free pages return to the file system in steps, and the contents do not change")
@@ -99,7 +104,8 @@ struct SpaceTests {
         let store = try LogStore(path, checkpointBytes: 4 << 20)
         for start in stride(from: UInt64(1), to: 6000, by: 500) {
             try store.write(
-                nil, (start..<start + 500).map { Logs.entry($0, value: Array(repeating: UInt8(ascii: "v"), count: 4096)) })
+                nil,
+                (start..<start + 500).map { Logs.entry($0, value: Array(repeating: UInt8(ascii: "v"), count: 4096)) })
             try store.checkpointIfDue()
         }
         #expect(try !store.hasSpaceToReclaim(maxFreePageBytes: 8 << 20))

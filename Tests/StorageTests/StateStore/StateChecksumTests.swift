@@ -22,7 +22,8 @@ struct StateChecksumTests {
 
     private func add(_ member: Member, to fixture: StateFixture) throws {
         let payload = MembershipCodec.encode(.add(member), time: 1, request: 1)
-        _ = try fixture.stateMachine.apply(LogEntry(index: fixture.stateMachine.applied.index.next, term: 1, payload: payload))
+        _ = try fixture.stateMachine.apply(
+            LogEntry(index: fixture.stateMachine.applied.index.next, term: 1, payload: payload))
     }
 
     private func set(_ fixture: StateFixture) throws {
@@ -66,8 +67,8 @@ struct StateChecksumTests {
         try add(Self.two, to: fixture)
         try set(fixture)
         try fixture.flush()
-        // Only the last transaction has the members page. The older one, which survives, has the pages of state, nodes and
-        // events.
+        // Only the last transaction has the members page. The older one, which survives, has the pages of state, nodes
+        // and events.
         #expect(try fixture.store.checkpointIfDue(force: true))
         var image = try DiskImage(of: path)
         image.wal[32 + keptFrames * (24 + 4096) + 1000] ^= 1
@@ -86,7 +87,8 @@ struct StateChecksumTests {
         arguments: [
             "UPDATE members SET learner = 1", "DELETE FROM members", "UPDATE members SET peer_urls = 'http://a:1'",
             "UPDATE members SET removed = 1", "INSERT INTO members VALUES ('2', '', '', '', 0, 0, '')",
-            "UPDATE state SET applied_index = 12", "UPDATE state SET applied_term = 2", "UPDATE state SET applied_time = 3",
+            "UPDATE state SET applied_index = 12", "UPDATE state SET applied_term = 2",
+            "UPDATE state SET applied_time = 3",
             "UPDATE state SET keys_index = 10", "UPDATE state SET cluster_version = '9.9.0'",
             "UPDATE state SET checksum = checksum + 1",
             "DELETE FROM events WHERE \"index\" = 1", "DELETE FROM events WHERE \"index\" = 11", "DELETE FROM events",

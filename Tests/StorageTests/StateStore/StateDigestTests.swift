@@ -32,11 +32,15 @@ struct StateDigestTests {
         ("compaction revision", revisions(.compact(revision: 1))), ("leases", revisions(.grant(lease: 1, seconds: 5))),
         ("users and roles", V2AuthCodec.encode(.setUser(name: [97], password: [98]), time: 1, client: [], request: 0)),
         ("users and roles", V3AuthCodec.encode(.addRole([97]), time: 1, client: [], request: 0)),
-        ("membership", MembershipCodec.encode(.add(Member(id: MemberID(1), peerURLs: ["http://a:1"])), time: 1, request: 0)),
+        (
+            "membership",
+            MembershipCodec.encode(.add(Member(id: MemberID(1), peerURLs: ["http://a:1"])), time: 1, request: 0)
+        ),
     ]
 
     private func apply(_ payload: EntryPayload, to fixture: StateFixture) throws {
-        _ = try fixture.stateMachine.apply(LogEntry(index: fixture.stateMachine.applied.index.next, term: 1, payload: payload))
+        _ = try fixture.stateMachine.apply(
+            LogEntry(index: fixture.stateMachine.applied.index.next, term: 1, payload: payload))
     }
 
     @Test func everyChangeAltersDigestAndRestartDoesNot() throws {
@@ -68,7 +72,8 @@ struct StateDigestTests {
         #expect(stale.stateMachine.digests().last == exact.stateMachine.digests().last)
     }
 
-    /// Mutates valid entries at random. Those that a follower would accept must apply, and leave a state database that opens.
+    /// Mutates valid entries at random. Those that a follower would accept must apply, and leave a state database that
+    /// opens.
     @Test func applicableEntriesLeaveValidState() throws {
         var generator = SeededGenerator(seed: 1)
         let put = Operation.put(PutRequest(key: [1], value: [2]))
@@ -78,7 +83,8 @@ struct StateDigestTests {
         range.order = .descending
         let all = Operation.delete(DeleteRequest(KeyRange([], .open)))
         let commands: [MVCCCommand] = [
-            .operation(.txn(Txn(success: [put, put, all, put, .range(range)]))), .operation(.range(range)), .operation(all),
+            .operation(.txn(Txn(success: [put, put, all, put, .range(range)]))), .operation(.range(range)),
+            .operation(all),
             .grant(lease: 0, seconds: .min), .revoke(leases: [0, 1, 1], isExpiry: true),
         ]
         let publish = MembershipChange.publish(MemberID(1), name: "a", clientURLs: ["a", "b,c"])

@@ -133,7 +133,8 @@ struct StateWriterTests {
                 }
                 #expect(file == copy)
                 if offset >= 100 {
-                    #expect(reason == "the checksum of page \(offset / 4096 + 1) is wrong", "byte \(offset), seed \(seed)")
+                    #expect(
+                        reason == "the checksum of page \(offset / 4096 + 1) is wrong", "byte \(offset), seed \(seed)")
                 }
             }
         }
@@ -197,8 +198,8 @@ struct StateWriterTests {
             before.main[$0] != after.main[$0]
         }
         #expect(pages.count > 3)
-        // A committed but corrupt transaction may have been checkpointed. Without a commit frame it is what a kill leaves,
-        // whatever its pages contain.
+        // A committed but corrupt transaction may have been checkpointed. Without a commit frame it is what a kill
+        // leaves, whatever its pages contain.
         var crashImage = after
         try crashImage.restore(to: copy)
         guard case .intact(let frames) = try WALFile.inspect(copy + "-wal") else { throw WALNotIntact() }

@@ -28,14 +28,16 @@ struct V2AuthTablesTests {
 
     private func entry(_ index: UInt64, _ command: V2AuthCommand, client: String = "root@1.2.3.4:5") -> LogEntry {
         LogEntry(
-            index: Index(index), term: 1, payload: V2AuthCodec.encode(command, time: 5, client: name(client), request: index))
+            index: Index(index), term: 1,
+            payload: V2AuthCodec.encode(command, time: 5, client: name(client), request: index))
     }
 
     private func key(_ index: UInt64, _ path: String, client: String, recursive: Bool = false) -> LogEntry {
         var command = Command(.set, TreePath(path))
         command.isRecursive = recursive
         return LogEntry(
-            index: Index(index), term: 1, payload: CommandCodec.encode(command, time: 5, client: name(client), request: index))
+            index: Index(index), term: 1,
+            payload: CommandCodec.encode(command, time: 5, client: name(client), request: index))
     }
 
     @Test("Users and roles survive a restart unchanged and appear in the SQL view")
@@ -58,9 +60,11 @@ struct V2AuthTablesTests {
         #expect(try StateMachine(reader: store.reader(), maxV2Events: 10).access == expected)
         try store.close()
         let rows = try Shell.run(
-            path, "SELECT user || ' ' || role || ' ' || ifnull(type || ' ' || pattern, '-') FROM v2_permissions ORDER BY 1")
+            path,
+            "SELECT user || ' ' || role || ' ' || ifnull(type || ' ' || pattern, '-') FROM v2_permissions ORDER BY 1")
         #expect(
-            rows.contains("alice dev read /b/*") && rows.contains("alice missing -") && rows.contains("(guests) guest write /*"))
+            rows.contains("alice dev read /b/*") && rows.contains("alice missing -")
+                && rows.contains("(guests) guest write /*"))
     }
 
     @Test(
@@ -92,7 +96,9 @@ struct V2AuthTablesTests {
     func permissionIsCheckedAtApplyTime() throws {
         let store = try StateWriter(":memory:", maxV2Events: 10)
         let stateMachine = try StateMachine(reader: store.reader(), maxV2Events: 10)
-        for (position, command) in Self.commands.enumerated() { _ = try stateMachine.apply(entry(UInt64(position) + 1, command)) }
+        for (position, command) in Self.commands.enumerated() {
+            _ = try stateMachine.apply(entry(UInt64(position) + 1, command))
+        }
         var index: UInt64 = 5
         func outcome(_ make: (UInt64) -> LogEntry) throws -> AppliedOutcome {
             index += 1
@@ -103,7 +109,9 @@ struct V2AuthTablesTests {
         #expect(try isDenied(outcome { key($0, "/x", client: "alice@1.2.3.4:5") }))
         #expect(try isDenied(outcome { entry($0, .disable, client: "alice@1.2.3.4:5") }))
         #expect(try isDenied(outcome { entry($0, .disable, client: "1.2.3.4:5") }))
-        _ = try outcome { entry($0, .updateRole(name: name("dev"), grant: Permissions(write: [name("/w/*")]), revoke: nil)) }
+        _ = try outcome {
+            entry($0, .updateRole(name: name("dev"), grant: Permissions(write: [name("/w/*")]), revoke: nil))
+        }
         #expect(try !isDenied(outcome { key($0, "/w/a", client: "alice@1.2.3.4:5") }))
         #expect(try !isDenied(outcome { key($0, "/w", client: "alice@1.2.3.4:5") }), "it may have been sent as /w/")
         _ = try outcome { entry($0, .deleteUser(name("alice"))) }

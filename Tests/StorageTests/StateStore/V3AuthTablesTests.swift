@@ -21,7 +21,8 @@ struct V3AuthTablesTests {
     private static let commands: [V3AuthCommand] = [
         .addUser(BuiltIn.root, password: name("h1")), .grantRole(BuiltIn.root, to: BuiltIn.root),
         .addUser(name("cn"), password: nil),
-        .addRole(name("dev")), .grantRange(RangePermission(.read, KeyRange(name("/a"), .before(name("/b")))), to: name("dev")),
+        .addRole(name("dev")),
+        .grantRange(RangePermission(.read, KeyRange(name("/a"), .before(name("/b")))), to: name("dev")),
         .grantRange(RangePermission(.write, KeyRange([0, 255])), to: name("dev")),
         .grantRange(RangePermission(.readWrite, KeyRange(name("x"), .open)), to: name("dev")),
         .addRole(name("none")), .grantRole(name("dev"), to: name("cn")), .enable,
@@ -29,7 +30,8 @@ struct V3AuthTablesTests {
 
     private func entry(_ index: UInt64, _ command: V3AuthCommand, client: String = "root@1.2.3.4:5") -> LogEntry {
         LogEntry(
-            index: Index(index), term: 1, payload: V3AuthCodec.encode(command, time: 5, client: name(client), request: index))
+            index: Index(index), term: 1,
+            payload: V3AuthCodec.encode(command, time: 5, client: name(client), request: index))
     }
 
     private func fill() throws {
@@ -55,7 +57,8 @@ struct V3AuthTablesTests {
                 == AuthStores(v3: expected))
         try store.close()
         let rows = try Shell.run(path, "SELECT * FROM v3_permissions ORDER BY user, type")
-        #expect(rows == "cn|dev|read|/a|/b\ncn|dev|readwrite|x|X'00'\ncn|dev|write|X'00FF'|\nroot|root|readwrite||X'00'\n")
+        #expect(
+            rows == "cn|dev|read|/a|/b\ncn|dev|readwrite|x|X'00'\ncn|dev|write|X'00FF'|\nroot|root|readwrite||X'00'\n")
     }
 
     @Test(
@@ -79,14 +82,19 @@ struct V3AuthTablesTests {
     func onlyRootChangesAuthButLoginNeedsNoRoot() throws {
         let store = try StateWriter(":memory:", maxV2Events: 10)
         let stateMachine = try StateMachine(reader: store.reader(), maxV2Events: 10)
-        for (position, command) in Self.commands.enumerated() { _ = try stateMachine.apply(entry(UInt64(position) + 1, command)) }
+        for (position, command) in Self.commands.enumerated() {
+            _ = try stateMachine.apply(entry(UInt64(position) + 1, command))
+        }
         var index = UInt64(Self.commands.count)
         func isDenied(_ command: V3AuthCommand, _ client: String) throws -> Bool {
             index += 1
             if case .denied = try stateMachine.apply(entry(index, command, client: client)) { return true }
             return false
         }
-        #expect(try isDenied(.disable, "cn@1.2.3.4:5") && isDenied(.disable, "1.2.3.4:5") && !isDenied(.disable, "root@@"))
-        #expect(try !isDenied(.enable, "1.2.3.4:5") && !isDenied(.logIn(BuiltIn.root, revision: 1, digest: [1]), "1.2.3.4:5"))
+        #expect(
+            try isDenied(.disable, "cn@1.2.3.4:5") && isDenied(.disable, "1.2.3.4:5") && !isDenied(.disable, "root@@"))
+        #expect(
+            try !isDenied(.enable, "1.2.3.4:5")
+                && !isDenied(.logIn(BuiltIn.root, revision: 1, digest: [1]), "1.2.3.4:5"))
     }
 }

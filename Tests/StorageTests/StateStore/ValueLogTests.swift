@@ -47,7 +47,9 @@ struct ValueLogTests {
         try fixture.flush()
     }
 
-    private func count(_ table: String = "change_values") throws -> Int64 { try integer("SELECT count(*) FROM \(table)") }
+    private func count(_ table: String = "change_values") throws -> Int64 {
+        try integer("SELECT count(*) FROM \(table)")
+    }
 
     private func integer(_ sql: String) throws -> Int64 {
         let connection = try Connection(fixture.path, as: .reader)
@@ -77,8 +79,11 @@ struct ValueLogTests {
         #expect(try count() == 3)
         #expect(try integer("SELECT count(*) FROM nodes WHERE value_index = modified AND value = ''") == 2)
         #expect(try integer("SELECT count(*) FROM v2_keys WHERE key = '/long' AND value = '\(long("m"))'") == 1)
-        #expect(try integer("SELECT sum(length(value)) FROM v2_keys") == Int64(2 * ValueLog.maxInlineBytes + 1 + 1 << 20))
-        #expect(try integer("SELECT count(*) FROM v2_events WHERE value = '\(long("m"))' AND prevValue = '\(long("l"))'") == 1)
+        #expect(
+            try integer("SELECT sum(length(value)) FROM v2_keys") == Int64(2 * ValueLog.maxInlineBytes + 1 + 1 << 20))
+        #expect(
+            try integer("SELECT count(*) FROM v2_events WHERE value = '\(long("m"))' AND prevValue = '\(long("l"))'")
+                == 1)
         for (path, expected) in [
             ("/short", long("s", ValueLog.maxInlineBytes)), ("/long", long("m")), ("/d/huge", long("h", 1 << 20)),
         ] {
@@ -99,7 +104,8 @@ struct ValueLogTests {
         }
         #expect(
             events == [
-                [ValueLog.maxInlineBytes + 1, nil], [ValueLog.maxInlineBytes + 1, ValueLog.maxInlineBytes + 1], [1 << 20, nil],
+                [ValueLog.maxInlineBytes + 1, nil], [ValueLog.maxInlineBytes + 1, ValueLog.maxInlineBytes + 1],
+                [1 << 20, nil],
             ])
     }
 
@@ -171,11 +177,14 @@ struct ValueLogTests {
     func randomCommandsLeaveNoOrphanedOrMissingValues(seed: UInt64) throws {
         var source = CommandSource(seed: seed)
         for round in 0..<12 {
-            for _ in 0..<Int.random(in: 1...40, using: &source.generator) { _ = try fixture.stateMachine.apply(source.entry()) }
+            for _ in 0..<Int.random(in: 1...40, using: &source.generator) {
+                _ = try fixture.stateMachine.apply(source.entry())
+            }
             if round % 4 == 3 { try fixture.restart() } else { try fixture.flush() }
             #expect(try problem() == nil, "seed \(seed), round \(round)")
             let reader = try StateReader(path: fixture.path, as: .reader)
-            #expect(try StateSummary(reader).hash == fixture.stateMachine.tree.table.hash, "seed \(seed), round \(round)")
+            #expect(
+                try StateSummary(reader).hash == fixture.stateMachine.tree.table.hash, "seed \(seed), round \(round)")
             reader.close()
         }
         try delete("/a")
@@ -218,7 +227,10 @@ struct ValueLogTests {
             ("INSERT INTO change_values VALUES (77, 'x')", "1 orphaned rows in change_values"),
             ("DELETE FROM change_values WHERE \"index\" = 1", "1 values are missing"),
             ("INSERT INTO event_only_values VALUES (77)", "1 orphaned rows in event_only_values"),
-            ("UPDATE nodes SET value_index = 1 WHERE name = 'b'", "1 nodes refer to the wrong value or have two values"),
+            (
+                "UPDATE nodes SET value_index = 1 WHERE name = 'b'",
+                "1 nodes refer to the wrong value or have two values"
+            ),
             ("UPDATE nodes SET value = 'x' WHERE name = 'a'", "1 nodes refer to the wrong value or have two values"),
             ("UPDATE events SET value_index = 1 WHERE value_index = 2", "1 events refer to the wrong value"),
         ])

@@ -43,7 +43,9 @@ struct BackupTests {
         let path = directory.file("member.db")
         for name in [path, directory.file("restored.db")] { try Connection(fixture.path, as: .copier).copy(to: name) }
         try lock.track(path)
-        func copy() throws { _ = try PreparedCopy(.backup, of: path, identity: Logs.identity, at: file, lock: lock).open() }
+        func copy() throws {
+            _ = try PreparedCopy(.backup, of: path, identity: Logs.identity, at: file, lock: lock).open()
+        }
         try copy()
         try FileOperations.rename(directory.file("restored.db"), to: path)
         let error = #expect(throws: StorageError.self) { try copy() }
@@ -69,7 +71,8 @@ struct BackupTests {
         let cancellation = CancellationToken()
         cancellation.cancel()
         #expect(throws: StorageError.self) {
-            try PreparedCopy(.base, of: fixture.path, identity: Logs.identity, at: file, cancellation: cancellation).save()
+            try PreparedCopy(.base, of: fixture.path, identity: Logs.identity, at: file, cancellation: cancellation)
+                .save()
         }
         #expect(throws: StorageError.self) {
             try PreparedCopy(
@@ -78,7 +81,9 @@ struct BackupTests {
         }
         for suffix in ["", ".partial", "-wal", "-journal"] { #expect(FileOperations.kind(file + suffix) == nil) }
         _ = try backUp()
-        #expect(throws: StorageError.self, "verification is cancelled too") { try BackupFile.verify(file, cancellation) }
+        #expect(throws: StorageError.self, "verification is cancelled too") {
+            try BackupFile.verify(file, cancellation)
+        }
     }
 
     @Test("An existing target file is rejected and left unchanged")
@@ -114,7 +119,9 @@ struct BackupTests {
         let copy = directory.file("copy.db")
         func check(_ bytes: [UInt8], _ context: String) throws {
             try Files.write(bytes, to: copy)
-            let error = try #require(throws: StorageError.self, "\(context), seed \(seed)") { try BackupFile.verify(copy) }
+            let error = try #require(throws: StorageError.self, "\(context), seed \(seed)") {
+                try BackupFile.verify(copy)
+            }
             #expect(error.description.contains(copy), "\(context), seed \(seed): \(error)")
         }
         for _ in 0..<60 {
@@ -136,9 +143,11 @@ struct BackupTests {
             ("DELETE FROM nodes WHERE name = '5'", "state_hash"), ("UPDATE backup SET nodes = 0", "backup.nodes"),
             ("UPDATE backup SET applied_index = 199", "backup.applied_index"),
             ("UPDATE backup SET keys_index = 1", "backup.keys_index"),
-            ("UPDATE backup SET state_hash = 'x'", "backup.state_hash"), ("UPDATE backup SET nodes = 5", "backup.nodes"),
+            ("UPDATE backup SET state_hash = 'x'", "backup.state_hash"),
+            ("UPDATE backup SET nodes = 5", "backup.nodes"),
             ("UPDATE state SET state_hash = '00000000000000000000000000000001'", "table state, checksum"),
-            ("UPDATE state SET state_hash = 'short'", "table state"), ("UPDATE backup SET member_id = 'x y'", "table backup"),
+            ("UPDATE state SET state_hash = 'short'", "table state"),
+            ("UPDATE backup SET member_id = 'x y'", "table backup"),
             ("UPDATE backup SET applied_index = -4", "table backup"), ("DELETE FROM backup", "table backup"),
             ("DROP TABLE backup", "no table backup"), ("INSERT INTO schema_migrations VALUES (99, 'future', '')", "99"),
         ])
@@ -154,7 +163,8 @@ struct BackupTests {
     @Test("A file that is not a backup is rejected with a message")
     func nonBackupFileIsRejectedWithMessage() throws {
         #expect(
-            try #require(throws: StorageError.self) { try BackupFile.verify(directory.file("none")) }.description.contains("none")
+            try #require(throws: StorageError.self) { try BackupFile.verify(directory.file("none")) }.description
+                .contains("none")
         )
         try fixture.close()
         let text = try #require(throws: StorageError.self) { try BackupFile.verify(fixture.path) }.description

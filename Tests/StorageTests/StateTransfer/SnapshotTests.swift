@@ -26,7 +26,8 @@ private final class MemberDatabases {
     /// Appends the entries, and applies them up to `applied`.
     func write(_ range: ClosedRange<UInt64>, applied: UInt64, term: Term = 1) throws {
         try log.write(nil, Logs.entries(range, term: term))
-        for entry in try log.entries(after: fixture.stateMachine.applied.index, limit: .max) where entry.index.value <= applied {
+        for entry in try log.entries(after: fixture.stateMachine.applied.index, limit: .max)
+        where entry.index.value <= applied {
             _ = try fixture.stateMachine.apply(entry)
         }
         try fixture.flush()
@@ -66,7 +67,8 @@ struct SnapshotTests {
         _ = try sender.log.compactStep(upTo: 90)
         #expect(try sender.snapshot(to: file).link == manifest.link, "a snapshot at the compaction point is allowed")
         _ = try sender.log.compactStep(upTo: 91)
-        guard case .rejected = try #require(throws: StorageError.self, performing: { try sender.snapshot(to: file) }) else {
+        guard case .rejected = try #require(throws: StorageError.self, performing: { try sender.snapshot(to: file) })
+        else {
             Issue.record("expected a rejection")
             return
         }
@@ -76,7 +78,8 @@ struct SnapshotTests {
     @Test(
         "A tampered snapshot is rejected, and nothing in it runs",
         arguments: [
-            "UPDATE backup SET applied_index = 91", "UPDATE backup SET applied_term = 1", "UPDATE backup SET log_checksum = -1",
+            "UPDATE backup SET applied_index = 91", "UPDATE backup SET applied_term = 1",
+            "UPDATE backup SET log_checksum = -1",
             "UPDATE backup SET log_checksum = NULL",
             "UPDATE backup SET state_hash = '00'", "UPDATE backup SET schema = 3", "UPDATE state SET keys_index = 7",
             "UPDATE nodes SET value = 'x' WHERE name = '7'", "DELETE FROM nodes WHERE name = '7'",
@@ -120,8 +123,11 @@ struct SnapshotTests {
         }
     }
 
-    /// Heals a member that has written `entries` in `term`, committed those up to `commit`, voted, and lost its state database.
-    private func heal(_ entries: ClosedRange<UInt64>, term: Term, commit: Index = 10, compacted: Index = 10) throws -> LogStore {
+    /// Heals a member that has written `entries` in `term`, committed those up to `commit`, voted, and lost its state
+    /// database.
+    private func heal(_ entries: ClosedRange<UInt64>, term: Term, commit: Index = 10, compacted: Index = 10) throws
+        -> LogStore
+    {
         let directory = DataDirectory(path: temporary.file("corrupt"))
         try FileOperations.makeDirectories(directory.transfer)
         try Logs.createSmall(directory.log)
@@ -145,7 +151,9 @@ struct SnapshotTests {
 
     @Test(arguments: [(1, 10), (2, 95)] as [(UInt64, UInt64)])
     func healingRejectsSnapshotThatContradictsOrPrecedesTheLog(term: UInt64, compacted: UInt64) throws {
-        #expect(throws: StorageError.self) { try heal(1...120, term: Term(term), commit: 100, compacted: Index(compacted)) }
+        #expect(throws: StorageError.self) {
+            try heal(1...120, term: Term(term), commit: 100, compacted: Index(compacted))
+        }
         #expect(try LogStore(temporary.file("corrupt/member/log.db")).tail.position.index == 120)
     }
 
@@ -161,7 +169,10 @@ struct SnapshotTests {
         #expect(Files.size(receiver.directory.stateDatabase + "-wal") > 0)
 
         let crashes = CrashImages(
-            of: [receiver.directory.log, receiver.directory.stateDatabase, receiver.directory.incomingStateDatabase, file],
+            of: [
+                receiver.directory.log, receiver.directory.stateDatabase, receiver.directory.incomingStateDatabase,
+                file,
+            ],
             into: temporary)
         try crashes.observe {
             try SnapshotInstall.stage(file, in: receiver.directory)
@@ -171,7 +182,8 @@ struct SnapshotTests {
         }
         #expect(
             crashes.names == [
-                "install.staged", "install.before-commit", "install.log-reset", "install.old-removed", "install.swapped",
+                "install.staged", "install.before-commit", "install.log-reset", "install.old-removed",
+                "install.swapped",
                 "install.finished",
             ])
         for (number, image) in crashes.images.enumerated() {
@@ -180,7 +192,9 @@ struct SnapshotTests {
             try FileOperations.rename(FileOperations.directoryOf(image.files[0]), to: data.member)
             let isNew = number >= 2
             if isNew, number < 5 {
-                #expect(throws: StorageError.self, "an offline tool rejects a pending installation") { try DirectoryReader(data) }
+                #expect(throws: StorageError.self, "an offline tool rejects a pending installation") {
+                    try DirectoryReader(data)
+                }
             }
             let log = try LogStore(data.log)
             let resumed = try SnapshotInstall.resume(in: data, log: log)
@@ -220,7 +234,9 @@ struct SnapshotTests {
         let journal = try Files.read(data.stateDatabase + "-journal")
         interrupted.close()
         try Files.write(journal, to: data.stateDatabase + "-journal")
-        #expect(throws: StorageError.self, "a reader cannot roll back") { try StateReader(path: data.stateDatabase, as: .reader) }
+        #expect(throws: StorageError.self, "a reader cannot roll back") {
+            try StateReader(path: data.stateDatabase, as: .reader)
+        }
 
         #expect(try SnapshotInstall.resume(in: data, log: log) == manifest.applied)
         try Verification.quickCheck(log: log, stateWriter: StateFixture(data.stateDatabase).store)

@@ -49,7 +49,8 @@ final class StreamTests {
     private var savedFiles: [String] { FileOperations.names(in: directory.path).filter { $0.hasPrefix("frozen-") } }
 
     private func stream(_ frozen: FrozenState? = nil) throws -> CopySource {
-        try PreparedCopy(.backup, of: fixture.path, frozen: frozen ?? freeze(), identity: Logs.identity, at: file).open()
+        try PreparedCopy(.backup, of: fixture.path, frozen: frozen ?? freeze(), identity: Logs.identity, at: file)
+            .open()
     }
 
     private func save() throws -> CopyManifest {
@@ -123,7 +124,9 @@ final class StreamTests {
         let progress = Progress()
         let reader = Thread {
             while !progress.isDone.load(ordering: .relaxed) {
-                if (try? source.read(0, Int(source.size))) != expected { progress.differences.add(1, ordering: .relaxed) }
+                if (try? source.read(0, Int(source.size))) != expected {
+                    progress.differences.add(1, ordering: .relaxed)
+                }
                 progress.reads.add(1, ordering: .sequentiallyConsistent)
             }
         }
@@ -153,7 +156,8 @@ final class StreamTests {
         #expect(error.description.contains("a page could not be saved") && !error.isCorruption)
     }
 
-    /// A thaw in the middle of a read exposes pages that contradict the freelist and the pointer map that were read before.
+    /// A thaw in the middle of a read exposes pages that contradict the freelist and the pointer map that were read
+    /// before.
     @Test func pagesOfAThawedFileNeverTrap() throws {
         for number in 20...60 { try apply(Command(.delete, TreePath("/key/\(number)"))) }
         try fixture.flush()
@@ -164,7 +168,9 @@ final class StreamTests {
         #expect(try fixture.store.checkpointIfDue(force: true))
         fixture.store.thaw(because: "of a test")
         let failures = (1...pages.pageCount).compactMap { number -> String? in
-            guard case .failure(let error) = Result(catching: { try pages.read(number..<number + 1) }) else { return nil }
+            guard case .failure(let error) = Result(catching: { try pages.read(number..<number + 1) }) else {
+                return nil
+            }
             return "\(error)"
         }
         #expect(failures.contains { $0.contains("the freelist is invalid") }, "\(failures)")
@@ -197,12 +203,14 @@ final class StreamTests {
         #expect(error.description.contains("the transfer was aborted") && !fixture.store.isFrozen)
     }
 
-    /// Long keys and values of all sizes leave deleted bytes in free pages, in freeblocks and at the ends of overflow pages.
+    /// Long keys and values of all sizes leave deleted bytes in free pages, in freeblocks and at the ends of overflow
+    /// pages.
     @Test(arguments: Soak.seeds(2, soak: 20))
     func deletedKeysAndValuesAreNotInTheStream(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         func text(_ word: String, upTo count: Int) -> String {
-            String(repeating: word, count: Int.random(in: 1...(Bool.random(using: &random) ? 15 : count), using: &random))
+            String(
+                repeating: word, count: Int.random(in: 1...(Bool.random(using: &random) ? 15 : count), using: &random))
         }
         var secrets: [String] = []
         for number in 0..<120 {
@@ -222,7 +230,9 @@ final class StreamTests {
         _ = try BackupFile.verify(file)
     }
 
-    @Test(arguments: [nil, "UPDATE newest SET version = 9", "UPDATE newest SET sum = sum + 1", "UPDATE nodes SET modified = 1"])
+    @Test(arguments: [
+        nil, "UPDATE newest SET version = 9", "UPDATE newest SET sum = sum + 1", "UPDATE nodes SET modified = 1",
+    ])
     func streamedFileIsWrittenOnlyIfItsKeysMatchTheStateHash(corruption: String?) throws {
         let store = try MVCCFixture(directory.file("v3.db"))
         for bytes: UInt8 in [1, 200] {

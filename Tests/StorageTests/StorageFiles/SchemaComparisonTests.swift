@@ -19,7 +19,8 @@ struct SchemaComparisonTests {
     }
 
     @Test(arguments: [
-        ("a '--b'", "a '--c'"), ("a \"/*b*/\"", "a \"/*c*/\""), ("[--b]", "[--c]"), ("'a b'", "'a  b'"), ("ab", "a/**/b"),
+        ("a '--b'", "a '--c'"), ("a \"/*b*/\"", "a \"/*c*/\""), ("[--b]", "[--c]"), ("'a b'", "'a  b'"),
+        ("ab", "a/**/b"),
         ("a b", "a --\rb"), ("a b", "a /*/ b"), ("a b", "a /*\0*/ b"), ("a", "a /* -- */ b"), ("a", "a -- /*\nb -- */"),
     ])
     func commentSyntaxHidesNoDifference(first: String, second: String) {

@@ -25,7 +25,9 @@ struct ViewTests {
             var steps: [String] = []
             let database = query.contains(" from history ") ? segment : state
             try database.forEachRow("EXPLAIN QUERY PLAN \(query.dropLast())") { steps.append($0.text(3)) }
-            #expect(steps.contains { $0.hasPrefix("SEARCH") } && !steps.contains { $0.hasPrefix("SCAN") }, "\(query): \(steps)")
+            #expect(
+                steps.contains { $0.hasPrefix("SEARCH") } && !steps.contains { $0.hasPrefix("SCAN") },
+                "\(query): \(steps)")
         }
     }
 

@@ -10,14 +10,18 @@ struct ZstdTests {
 
     init() throws { directory = try TemporaryDirectory() }
 
-    private func convert(_ bytes: [UInt8], _ body: (String, String, CancellationToken?) throws -> Void) throws -> [UInt8] {
+    private func convert(_ bytes: [UInt8], _ body: (String, String, CancellationToken?) throws -> Void) throws
+        -> [UInt8]
+    {
         try FileOperations.remove(directory.file("out"))
         try Data(bytes).write(to: URL(fileURLWithPath: directory.file("in")))
         try body(directory.file("in"), directory.file("out"), nil)
         return Array(try Data(contentsOf: URL(fileURLWithPath: directory.file("out"))))
     }
 
-    private func expectRejected(_ bytes: [UInt8], _ reason: String = "", sourceLocation: SourceLocation = #_sourceLocation) {
+    private func expectRejected(
+        _ bytes: [UInt8], _ reason: String = "", sourceLocation: SourceLocation = #_sourceLocation
+    ) {
         let text =
             #expect(throws: StorageError.self, sourceLocation: sourceLocation) { try convert(bytes, Zstd.decompress) }?
             .description ?? ""

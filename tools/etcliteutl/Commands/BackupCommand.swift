@@ -11,7 +11,8 @@ import enum GoCompat.JSONValue
 
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "backup", abstract: "Back up a data directory or a running server to a single, verified SQLite file.",
+        commandName: "backup",
+        abstract: "Back up a data directory or a running server to a single, verified SQLite file.",
         usage: "etcliteutl backup <dir> <file>\netcliteutl backup [--endpoints <url>] <file>",
         discussion: """
             Reads a data directory, on which a server may be running. Log entries that are not known to be committed are \
@@ -25,7 +26,8 @@ struct BackupCommand: AsyncParsableCommand {
     @OptionGroup(title: "Connection") var connection: ConnectionOptions
 
     @Option(
-        help: ArgumentHelp("Fail if a download takes longer, such as 10m. By default, there is no limit.", valueName: "duration"),
+        help: ArgumentHelp(
+            "Fail if a download takes longer, such as 10m. By default, there is no limit.", valueName: "duration"),
         transform: { text in
             let nanoseconds = GoLiteral.duration(text, allowsDays: true) ?? 0
             guard nanoseconds > 0 else { throw ValidationError("expected a positive duration, such as 10m") }
@@ -33,11 +35,15 @@ struct BackupCommand: AsyncParsableCommand {
         })
     var commandTimeout: Duration?
 
-    @Flag(help: "Back up only the state database (tree.db), for when the log is unreadable. The latest writes may be missing.")
+    @Flag(
+        help:
+            "Back up only the state database (tree.db), for when the log is unreadable. The latest writes may be missing."
+    )
     var treeOnly = false
 
     @Argument(
-        help: ArgumentHelp("The data directory (omitted for a download) and the backup file to create.", valueName: "dir file"))
+        help: ArgumentHelp(
+            "The data directory (omitted for a download) and the backup file to create.", valueName: "dir file"))
     var paths: [String]
 
     @OptionGroup var common: CommonOptions
@@ -62,7 +68,8 @@ struct BackupCommand: AsyncParsableCommand {
     private func copy(to file: String) async throws -> (CopyManifest, UncommittedTail?) {
         if paths.count == 1 {
             return (
-                try await connection.downloadBackup(to: file, within: commandTimeout, progress: common.progressReporter()), nil
+                try await connection.downloadBackup(
+                    to: file, within: commandTimeout, progress: common.progressReporter()), nil
             )
         }
         if treeOnly {
@@ -93,7 +100,8 @@ extension CopyManifest {
     func rows(file: String) -> [(String, String)] {
         [
             ("backup", file), ("source member", "\(member) of cluster \(cluster)"),
-            ("applied", "\(applied.index), term \(applied.term)"), ("revision", "\(revision)"), ("v2 index", "\(keysIndex)"),
+            ("applied", "\(applied.index), term \(applied.term)"), ("revision", "\(revision)"),
+            ("v2 index", "\(keysIndex)"),
             ("last entry", TimeText.exact(time)), ("v2 keys", "\(nodes) nodes"), ("v3 keys", "\(keys)"),
             ("state hash", stateHash),
         ]
@@ -103,8 +111,10 @@ extension CopyManifest {
         [
             "file": file, "memberID": "\(member)", "clusterID": "\(cluster)",
             "created": created.split(separator: " ").joined(separator: "T") + "Z",
-            "appliedIndex": applied.index.value, "appliedTerm": applied.term.value, "revision": revision, "v2Index": keysIndex,
-            "lastEntryTime": TimeText.json(time), "uncommittedEntries": omittedTail?.count ?? 0, "nodes": nodes, "keys": keys,
+            "appliedIndex": applied.index.value, "appliedTerm": applied.term.value, "revision": revision,
+            "v2Index": keysIndex,
+            "lastEntryTime": TimeText.json(time), "uncommittedEntries": omittedTail?.count ?? 0, "nodes": nodes,
+            "keys": keys,
             "stateHash": stateHash, "schema": schema, "bytes": bytes,
         ]
     }

@@ -3,7 +3,8 @@ import OperatorText
 
 struct CompletionCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "completion", abstract: "Print a shell completion script (bash, zsh, fish) or the manual page (man)."
+        commandName: "completion",
+        abstract: "Print a shell completion script (bash, zsh, fish) or the manual page (man)."
     ).withExamples("bash", "man")
 
     @Argument(help: ArgumentHelp("bash, zsh, fish or man.", valueName: "shell"))
@@ -17,7 +18,9 @@ struct CompletionCommand: ParsableCommand {
             version: BuildVersion.etclite,
             chapter: 1,
             synopsis: ["etcliteutl <subcommand> [options]"],
-            sections: [ProgramManual.Section("Description", [Etcliteutl.helpMessage(columns: 78)], isPreformatted: true)]
+            sections: [
+                ProgramManual.Section("Description", [Etcliteutl.helpMessage(columns: 78)], isPreformatted: true)
+            ]
                 + Etcliteutl.configuration.subcommands.map { command in
                     ProgramManual.Section(
                         command.configuration.commandName ?? "", [Etcliteutl.helpMessage(for: command, columns: 78)],

@@ -4,7 +4,8 @@ import Recovery
 
 struct ExportCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "export", abstract: "Export the v3 keys as an etcd snapshot that etcd's tools can read and restore.",
+        commandName: "export",
+        abstract: "Export the v3 keys as an etcd snapshot that etcd's tools can read and restore.",
         discussion: """
             The source is a backup or a data directory, on which a server may be running. Revisions, leases, users, \
             roles and the authentication switch are preserved. Nothing of the v2 API is exported, because etcd snapshots cannot \

@@ -39,7 +39,9 @@ struct ListCommand: ParsableCommand {
     func run() throws {
         try target.files(common).read(KeyArgument(prefix ?? "", isPrefix: true), at: at) { view, keys, index in
             if let path = keys.subtree {
-                return try view.visitTree(path, at: index, recursive: recursive, hidden: hidden) { print($0, $1, in: .v2) }
+                return try view.visitTree(path, at: index, recursive: recursive, hidden: hidden) {
+                    print($0, $1, in: .v2)
+                }
             }
             try view.scan(keys, at: index, withValues: common.json || long) { key, state in
                 print(key, state, in: .v3)
@@ -89,7 +91,9 @@ struct GetCommand: ParsableCommand {
                 throw StorageError.rejected("\(key): key not found")
             }
             if common.json { return Output.print(json: json(keys.range.start, state, in: keys.space)) }
-            guard !state.isDirectory else { throw StorageError.rejected("\(key): is a directory; list it with etcliteutl ls") }
+            guard !state.isDirectory else {
+                throw StorageError.rejected("\(key): is a directory; list it with etcliteutl ls")
+            }
             if raw { return Output.write(state.value) }
             Output.print(value: state.value, modRevision: keys.space == .v3 ? state.modified : nil)
         }
@@ -116,7 +120,9 @@ struct HistoryCommand: AsyncParsableCommand {
     @Flag(help: "Show all v3 keys that begin with the key, or a v2 node and its descendants.")
     var prefix = false
 
-    @Option(help: Moment.help("Show the changes after this moment, instead of all that are retained"), transform: Moment.option)
+    @Option(
+        help: Moment.help("Show the changes after this moment, instead of all that are retained"),
+        transform: Moment.option)
     var since: Moment?
 
     @Option(help: Moment.help("Show the changes up to this moment"), transform: Moment.option)
@@ -131,7 +137,9 @@ struct HistoryCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("Show only these actions, such as put or delete,expire.", valueName: "names"))
     var action: [String] = []
 
-    @Option(help: ArgumentHelp("Show only the changes of this user or client certificate; may be repeated.", valueName: "name"))
+    @Option(
+        help: ArgumentHelp(
+            "Show only the changes of this user or client certificate; may be repeated.", valueName: "name"))
     var by: [String] = []
 
     @Option(help: ArgumentHelp("Leave out the keys with this prefix; may be repeated.", valueName: "prefix"))

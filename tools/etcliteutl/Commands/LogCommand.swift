@@ -28,10 +28,13 @@ struct LogCommand: ParsableCommand {
     var to: Moment?
 
     @Option(
-        help: ArgumentHelp("Show only entries that changed v2 or v3 keys with this prefix, or tried to.", valueName: "prefix"))
+        help: ArgumentHelp(
+            "Show only entries that changed v2 or v3 keys with this prefix, or tried to.", valueName: "prefix"))
     var key: String?
 
-    @Option(help: Moment.help("Show the entries after this index or revision, or from this time on"), transform: Moment.option)
+    @Option(
+        help: Moment.help("Show the entries after this index or revision, or from this time on"),
+        transform: Moment.option)
     var since: Moment?
 
     @Option(help: ArgumentHelp("Show only the requests of this user.", valueName: "name"))
@@ -110,7 +113,8 @@ struct LogCommand: ParsableCommand {
         let count = line.changes.count
         var changes = first.prefix(Self.maxChangesShown).map { change in
             let value = change.after.map { $0.isDirectory ? "(directory)" : format(value: $0.value) }
-            return [change.action.name, KeyFormat.format(change.key), value ?? ""].filter { !$0.isEmpty }.joined(separator: " ")
+            return [change.action.name, KeyFormat.format(change.key), value ?? ""].filter { !$0.isEmpty }.joined(
+                separator: " ")
         }
         if count > changes.count { changes.append("and \(count - changes.count) more") }
         let list = changes.joined(separator: ", ")
@@ -122,7 +126,8 @@ struct LogCommand: ParsableCommand {
         case .applied:
             if count == 0 { return line.isKeyRequest ? "=> no change" : nil }
             let payload = line.entry.payload
-            let isAsRequested = count == 1 && first[0].key == payload.path && (first[0].after?.value ?? []) == payload.value
+            let isAsRequested =
+                count == 1 && first[0].key == payload.path && (first[0].after?.value ?? []) == payload.value
             return isAsRequested && !line.isTransaction ? nil : "=> " + list
         }
     }
@@ -157,6 +162,8 @@ extension LogListing.Line {
             ])
         }
         guard let outcome else { return json }
-        return json.adding(["failed": outcome != .applied, "changeCount": changes.count, "changes": changes.first.map(\.json)])
+        return json.adding([
+            "failed": outcome != .applied, "changeCount": changes.count, "changes": changes.first.map(\.json),
+        ])
     }
 }

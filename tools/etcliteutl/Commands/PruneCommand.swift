@@ -41,8 +41,12 @@ struct PruneCommand: ParsableCommand {
         guard nanoseconds >= HistorySettings.second else {
             throw ValidationError("--retention: expected at least 1s, such as 30d")
         }
-        guard (archive == nil) == remote.isGiven else { throw ValidationError("expected either an archive or --restore-command") }
-        guard dryRun || !remote.isGiven else { throw ValidationError("--restore-command cannot remove files; add --dry-run") }
+        guard (archive == nil) == remote.isGiven else {
+            throw ValidationError("expected either an archive or --restore-command")
+        }
+        guard dryRun || !remote.isGiven else {
+            throw ValidationError("--restore-command cannot remove files; add --dry-run")
+        }
     }
 
     func run() throws {
@@ -71,7 +75,8 @@ struct PruneCommand: ParsableCommand {
 
     private func prune(_ timeline: ArchivedTimeline) throws(StorageError) -> [String] {
         let pruning = try ArchivePruning(
-            timeline, retention: nanoseconds, now: Int64(Date().timeIntervalSince1970 * 1e9), progress: common.progressReporter())
+            timeline, retention: nanoseconds, now: Int64(Date().timeIntervalSince1970 * 1e9),
+            progress: common.progressReporter())
         if !dryRun { try pruning.removeFiles() }
         let summary = pruning.kept.map {
             "\(dryRun ? "would remove" : "removed") \(count(pruning.files.count, "file")) before the verified base snapshot at \($0.label)"

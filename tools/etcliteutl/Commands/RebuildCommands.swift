@@ -27,7 +27,9 @@ struct ReplayCommand: ParsableCommand {
 
     @OptionGroup var until: TargetOptions
 
-    @Option(help: ArgumentHelp("With --to, add this to the v3 revision and the v2 index, as restore does.", valueName: "amount"))
+    @Option(
+        help: ArgumentHelp(
+            "With --to, add this to the v3 revision and the v2 index, as restore does.", valueName: "amount"))
     var bumpRevision: UInt64 = 0
 
     @OptionGroup var common: CommonOptions
@@ -47,7 +49,8 @@ struct ReplayCommand: ParsableCommand {
         for error in report.skipped { Output.note("not used: \(error)") }
         if common.json {
             let json: JSONValue = [
-                "directory": report.directory, "memberID": "\(report.identity.member)", "clusterID": "\(report.identity.cluster)",
+                "directory": report.directory, "memberID": "\(report.identity.member)",
+                "clusterID": "\(report.identity.cluster)",
                 "revision": report.state.revisions.current, "v2Index": report.state.keysIndex,
                 "sameAsSource": report.isSameAsSource, "uncommittedEntries": report.uncommittedTail?.count ?? 0,
             ]
@@ -96,7 +99,8 @@ struct CompactCommand: ParsableCommand {
         if common.json {
             return Output.print(json: [
                 "directory": report.directory, "appliedIndex": report.state.applied.index.value,
-                "v2Index": report.state.keysIndex, "stateHash": report.state.hash.hex, "entriesCut": report.compactedEntries,
+                "v2Index": report.state.keysIndex, "stateHash": report.state.hash.hex,
+                "entriesCut": report.compactedEntries,
                 "uncommittedEntries": report.uncommittedTail?.count ?? 0, "bytesBefore": report.bytesBefore,
                 "bytesAfter": report.bytesAfter,
             ])

@@ -38,7 +38,9 @@ struct RecordCommand: ParsableCommand {
         ))
     var excludePrefix: [String] = []
 
-    @Option(help: ArgumentHelp("How long each change is kept, deleted secrets included, such as 7d.", valueName: "duration"))
+    @Option(
+        help: ArgumentHelp("How long each change is kept, deleted secrets included, such as 7d.", valueName: "duration")
+    )
     var historyRetention = "24h"
 
     @Option(
@@ -56,7 +58,9 @@ struct RecordCommand: ParsableCommand {
     @Option(help: ArgumentHelp("A directory that receives base snapshots and log segments.", valueName: "dir"))
     var archiveDir: String?
 
-    @Option(help: ArgumentHelp("Where to serve /metrics, /livez and /readyz, such as http://127.0.0.1:2389.", valueName: "urls"))
+    @Option(
+        help: ArgumentHelp(
+            "Where to serve /metrics, /livez and /readyz, such as http://127.0.0.1:2389.", valueName: "urls"))
     var listenMetricsUrls: String?
 
     func run() throws {
@@ -74,7 +78,8 @@ struct RecordCommand: ParsableCommand {
             defer { withExtendedLifetime(listener) {} }
             try recorder.run()
         } catch let error as StorageError where error.isCorruption {
-            throw StorageError.rejected("\(error). To go on recording, keep this directory and choose another --data-dir")
+            throw StorageError.rejected(
+                "\(error). To go on recording, keep this directory and choose another --data-dir")
         }
     }
 
@@ -84,11 +89,14 @@ struct RecordCommand: ParsableCommand {
         settings.tls = try connection.tls()
         settings.endpoints = try connection.urls()
         settings.user = try connection.credentials()
-        guard !dataDir.isEmpty, archiveDir != "" else { throw ValidationError("--data-dir and --archive-dir must not be empty") }
+        guard !dataDir.isEmpty, archiveDir != "" else {
+            throw ValidationError("--data-dir and --archive-dir must not be empty")
+        }
         let prefixes = excludePrefix.flatMap { $0.split(separator: ",", omittingEmptySubsequences: false) }
         guard prefixes.allSatisfy({ $0.first?.isWhitespace == false && !$0.utf8.contains(UInt8(ascii: "\n")) }) else {
             throw ValidationError(
-                "an --exclude-prefix is empty, begins with a space or has a line break; give one such as /registry/secrets/")
+                "an --exclude-prefix is empty, begins with a space or has a line break; give one such as /registry/secrets/"
+            )
         }
         settings.excluded = ExcludedPrefixes(value: Array(prefixes.joined(separator: "\n").utf8))
         let retention = GoLiteral.duration(historyRetention, allowsDays: true) ?? 0
@@ -101,7 +109,9 @@ struct RecordCommand: ParsableCommand {
         return settings
     }
 
-    private func serve(_ status: RecorderStatus, at text: String, on loop: any EventLoop) throws -> NIOLoopBound<Listener> {
+    private func serve(_ status: RecorderStatus, at text: String, on loop: any EventLoop) throws -> NIOLoopBound<
+        Listener
+    > {
         guard let urls = try? EndpointURL.list(text), urls.allSatisfy({ $0.scheme == .http && $0.isBindable }) else {
             throw ValidationError("--listen-metrics-urls: expected http://IP:PORT")
         }

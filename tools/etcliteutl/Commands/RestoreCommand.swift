@@ -30,7 +30,8 @@ struct RestoreCommand: ParsableCommand {
     ).withExamples("backup.db --data-dir new.etcd", "--archive /mnt/archive --to @567 --data-dir new.etcd")
 
     @Argument(
-        help: ArgumentHelp("The etclite backup, etcd snapshot or etcd data directory; - for standard input.", valueName: "source")
+        help: ArgumentHelp(
+            "The etclite backup, etcd snapshot or etcd data directory; - for standard input.", valueName: "source")
     )
     var file: String?
 
@@ -125,7 +126,8 @@ struct RestoreCommand: ParsableCommand {
         if common.json {
             let backup = report.backup
             let contents: JSONValue = [
-                "appliedIndex": backup.applied.index.value, "appliedTerm": backup.applied.term.value, "v2Index": report.keysIndex,
+                "appliedIndex": backup.applied.index.value, "appliedTerm": backup.applied.term.value,
+                "v2Index": report.keysIndex,
                 "nodes": backup.nodes, "keys": backup.keys, "stateHash": backup.stateHash,
             ]
             return Output.print(json: report.identity.json(directory: report.directory).adding(contents))
@@ -159,7 +161,8 @@ struct RestoreCommand: ParsableCommand {
                     + "Restore the other members with: \(preview.flagsForOtherMembers)")
         }
         guard let builder else {
-            return common.json ? Output.print(json: preview.json(isDryRun: true)) : Output.print("dry run: nothing was written")
+            return common.json
+                ? Output.print(json: preview.json(isDryRun: true)) : Output.print("dry run: nothing was written")
         }
         let report = try plan.run(as: member, with: builder, progress: common.progressReporter())
         for error in report.replay.skipped { Output.note("not used: \(error)") }

@@ -10,7 +10,8 @@ import enum GoCompat.JSONValue
 
 struct SalvageCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "salvage", abstract: "Save what is readable in a corrupt data directory or backup, and list what is not.",
+        commandName: "salvage",
+        abstract: "Save what is readable in a corrupt data directory or backup, and list what is not.",
         discussion: """
             The last resort, for when neither another member nor replay can rebuild tree.db. It reads every page with a valid \
             checksum, completes the keys from the history and the log, and creates the only member of a new cluster with the \
@@ -64,11 +65,15 @@ struct SalvageCommand: ParsableCommand {
         let salvaged = report.salvaged
         let backup = report.restored.backup
         let losses = report.salvaged.losses
-        for key in losses.keys { Output.print("\(key.reason.rawValue): \(key.space.name) \(KeyFormat.format(key.key))") }
+        for key in losses.keys {
+            Output.print("\(key.reason.rawValue): \(key.space.name) \(KeyFormat.format(key.key))")
+        }
         for range in losses.ranges {
             let after = range.after.map(KeyFormat.format)
             let before = range.before.map(KeyFormat.format)
-            Output.print("missing range: \(range.space.name) after \(after ?? "(the start)") and before \(before ?? "(the end)")")
+            Output.print(
+                "missing range: \(range.space.name) after \(after ?? "(the start)") and before \(before ?? "(the end)")"
+            )
         }
         for problem in losses.problems { Output.print("lost: " + SafeText.escaped(problem.utf8)) }
         if !losses.isEmpty { Output.print("") }
@@ -80,8 +85,10 @@ struct SalvageCommand: ParsableCommand {
                 "unreadable pages",
                 pages.isEmpty ? "none that hold data" : "\(pages.count): " + SafeText.shortened("\(pages)", to: 100)
             ),
-            ("member", "\(report.restored.identity.member) (new)"), ("cluster", "\(report.restored.identity.cluster) (new)"),
-            ("applied", "\(salvaged.reached)"), ("v2 keys", "\(backup.nodes) nodes, at index \(report.restored.keysIndex)"),
+            ("member", "\(report.restored.identity.member) (new)"),
+            ("cluster", "\(report.restored.identity.cluster) (new)"),
+            ("applied", "\(salvaged.reached)"),
+            ("v2 keys", "\(backup.nodes) nodes, at index \(report.restored.keysIndex)"),
             ("v3 keys", "\(backup.keys), at revision \(revision(report))"),
         ]
         for reason in LostKey.Reason.allCases where losses.keys.contains(where: { $0.reason == reason }) {
@@ -91,14 +98,16 @@ struct SalvageCommand: ParsableCommand {
             rows.append(("missing ranges", "\(losses.ranges.count), in which keys with unknown names may be lost"))
         }
         let loss = losses.keys.contains { $0.reason == .unreadable } ? "DATA WAS LOST" : "DATA MAY BE LOST"
-        rows.append(("result", losses.isEmpty ? "nothing was lost: the keys match the state hash" : loss + ", as listed above"))
+        rows.append(
+            ("result", losses.isEmpty ? "nothing was lost: the keys match the state hash" : loss + ", as listed above"))
         Output.print(table: rows)
         let from = SafeText.shellQuoted(source)
         let new = SafeText.shellQuoted(into)
         if report.canReplay {
             Output.print(
                 "\nReplay can rebuild this member without a loss, and keeps its identity and old revisions. Prefer it:\n"
-                    + "  etcliteutl replay \(from) --into \(SafeText.shellQuoted(DataDirectory(path: into).path + "-replayed"))")
+                    + "  etcliteutl replay \(from) --into \(SafeText.shellQuoted(DataDirectory(path: into).path + "-replayed"))"
+            )
         }
         Output.print(
             "\nTo use the salvaged directory, keep all members of the old cluster stopped, and run with the usual flags:\n"
@@ -131,7 +140,8 @@ struct SalvageCommand: ParsableCommand {
             "clusterID": "\(restored.identity.cluster)", "storedIndex": salvaged.stored.map { $0.value },
             "appliedIndex": salvaged.reached.value, "v2Index": restored.keysIndex, "revision": revision(report),
             "nodes": restored.backup.nodes, "keys": restored.backup.keys, "corruptPages": salvaged.corruptPages,
-            "lossless": losses.isEmpty, "verified": salvaged.isVerified, "canReplay": report.canReplay, "lostKeys": keys,
+            "lossless": losses.isEmpty, "verified": salvaged.isVerified, "canReplay": report.canReplay,
+            "lostKeys": keys,
             "lostRanges": ranges, "problems": losses.problems,
         ]
     }

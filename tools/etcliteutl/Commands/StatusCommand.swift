@@ -54,7 +54,8 @@ struct StatusCommand: ParsableCommand {
         for summary in timelines {
             Output.print("")
             Output.print(
-                table: [("timeline", summary.timeline?.description ?? "unknown")] + summary.rows(restorable: "restore window"))
+                table: [("timeline", summary.timeline?.description ?? "unknown")]
+                    + summary.rows(restorable: "restore window"))
         }
     }
 
@@ -69,7 +70,10 @@ struct StatusCommand: ParsableCommand {
             ("server", describeServer(status.holder)), ("cluster version", status.clusterVersion),
             ("term", "\(status.term)"), ("log", "\(status.entries) entries, \(first) to \(status.last)"),
             ("committed", "at least \(status.commit)\(uncommitted)"),
-            ("applied", "\(status.applied.index)" + (unflushed > 0 ? " (\(unflushed) not yet in the state database)" : "")),
+            (
+                "applied",
+                "\(status.applied.index)" + (unflushed > 0 ? " (\(unflushed) not yet in the state database)" : "")
+            ),
             ("v2 index", "\(status.keysIndex)"),
             ("v3 revision", "\(status.revisions.current), compacted up to \(status.revisions.compacted)"),
             ("state hash", status.stateHash.hex),
@@ -106,20 +110,24 @@ extension DirectoryStatus {
             }
         let members: [JSONValue] = members.filter { $0.id.value != 0 }.map {
             [
-                "id": "\($0.id)", "name": $0.name, "peerURLs": $0.peerURLs, "clientURLs": $0.clientURLs, "learner": $0.isLearner,
+                "id": "\($0.id)", "name": $0.name, "peerURLs": $0.peerURLs, "clientURLs": $0.clientURLs,
+                "learner": $0.isLearner,
                 "removed": $0.isRemoved,
             ]
         }
         let files: [JSONValue] = files.map { ["name": $0.name, "bytes": $0.bytes] }
         let schema: JSONValue = ["log": logSchema, "tree": treeSchema]
         return identity.json(directory: path).adding([
-            "timeline": "\(timeline)", "server": server, "clusterVersion": clusterVersion, "term": term.value, "entries": entries,
+            "timeline": "\(timeline)", "server": server, "clusterVersion": clusterVersion, "term": term.value,
+            "entries": entries,
             "firstIndex": first?.value, "lastIndex": last.value, "commitIndex": commit.value,
-            "uncommittedEntries": uncommittedTail?.count ?? 0, "storedIndex": stored.value, "appliedIndex": applied.index.value,
+            "uncommittedEntries": uncommittedTail?.count ?? 0, "storedIndex": stored.value,
+            "appliedIndex": applied.index.value,
             "appliedTerm": applied.term.value, "v2Index": keysIndex, "revision": revisions.current,
             "compactedRevision": revisions.compacted, "stateHash": stateHash.hex,
             "lastEntryTime": lastTime.flatMap(TimeText.json), "nodes": nodes, "directories": directories, "keys": keys,
-            "leases": leases, "events": events, "schema": schema, "history": history.json, "members": members, "files": files,
+            "leases": leases, "events": events, "schema": schema, "history": history.json, "members": members,
+            "files": files,
         ])
     }
 }

@@ -23,19 +23,23 @@ struct VerifyCommand: ParsableCommand {
             """, aliases: ["check"]
     ).withExamples("backup.db", "/mnt/archive --scratch-dir /var/tmp")
 
-    @Argument(help: ArgumentHelp("A data directory, a backup file (- for standard input) or an archive.", valueName: "source"))
+    @Argument(
+        help: ArgumentHelp("A data directory, a backup file (- for standard input) or an archive.", valueName: "source")
+    )
     var input: String?
 
     @Option(help: ArgumentHelp("Verify only this timeline of the archive.", valueName: "id"))
     var timeline: String?
 
     @Option(
-        help: Moment.help("Verify an archive only from the last base snapshot before this moment on"), transform: Moment.option)
+        help: Moment.help("Verify an archive only from the last base snapshot before this moment on"),
+        transform: Moment.option)
     var since: Moment?
 
     @Option(
         help: ArgumentHelp(
-            "Where to restore a backup or an archive; it needs space for the keys. Defaults to TMPDIR or /tmp.", valueName: "dir")
+            "Where to restore a backup or an archive; it needs space for the keys. Defaults to TMPDIR or /tmp.",
+            valueName: "dir")
     )
     var scratchDir: String?
 
@@ -45,7 +49,9 @@ struct VerifyCommand: ParsableCommand {
     private var source: String { input ?? RemoteOptions.path }
 
     func validate() throws {
-        guard (input == nil) == remote.isGiven else { throw ValidationError("expected either a source or --restore-command") }
+        guard (input == nil) == remote.isGiven else {
+            throw ValidationError("expected either a source or --restore-command")
+        }
     }
 
     func run() throws {
@@ -67,7 +73,8 @@ struct VerifyCommand: ParsableCommand {
         let facts: JSONValue = [
             "entries": result.entries, "firstIndex": result.first?.value, "lastIndex": result.last?.value,
             "commitIndex": result.commit?.value, "appliedIndex": result.applied?.value, "nodes": result.nodes,
-            "keys": result.keys, "events": result.events, "historyFiles": result.historyFiles, "stateHash": result.stateHash?.hex,
+            "keys": result.keys, "events": result.events, "historyFiles": result.historyFiles,
+            "stateHash": result.stateHash?.hex,
             "provenByLog": result.isVerifiedByReplay,
         ]
         var verdict = Verdict(
@@ -108,7 +115,9 @@ struct VerifyCommand: ParsableCommand {
             verdict.advice =
                 "replace corrupt and missing files from another copy of the archive or a member's history directory. "
                 + "To see what can still be restored, run:"
-            let flags = remote.isGiven ? "--restore-command ... --list-command ..." : "--archive " + SafeText.shellQuoted(source)
+            let flags =
+                remote.isGiven
+                ? "--restore-command ... --list-command ..." : "--archive " + SafeText.shellQuoted(source)
             verdict.commands = ["etcliteutl restore \(flags) --dry-run"]
         }
         return verdict
@@ -138,7 +147,9 @@ private struct Verdict {
         let list: [JSONValue] = problems.map {
             ["message": $0.message, "file": $0.finding?.file, "location": $0.finding?.location]
         }
-        let json: JSONValue = ["source": source, "ok": problems.isEmpty, "problems": list, "notes": notes, "commands": commands]
+        let json: JSONValue = [
+            "source": source, "ok": problems.isEmpty, "problems": list, "notes": notes, "commands": commands,
+        ]
         return json.adding(details)
     }
 }

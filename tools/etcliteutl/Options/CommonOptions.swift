@@ -12,7 +12,8 @@ struct CommonOptions: ParsableArguments {
 
     @Option(
         name: [.customShort("w", allowingJoined: true), .long],
-        help: ArgumentHelp("The output format. Only JSON is stable; the other two are the same text.", valueName: "format"))
+        help: ArgumentHelp(
+            "The output format. Only JSON is stable; the other two are the same text.", valueName: "format"))
     var writeOut = Format.simple
 
     @Flag(name: .customLong("json"), help: "Short for -w json.")
@@ -33,7 +34,9 @@ struct CommonOptions: ParsableArguments {
 
 extension RestoredMembership {
     /// Like `init`, but throws a usage error.
-    static func ofFlags(name: String?, initialCluster: String? = nil, advertised: String?) throws(ValidationError) -> Self {
+    static func ofFlags(name: String?, initialCluster: String? = nil, advertised: String?) throws(ValidationError)
+        -> Self
+    {
         do { return try Self(name: name ?? "default", initialCluster: initialCluster, advertised: advertised) } catch {
             throw ValidationError(error.text)
         }

@@ -47,7 +47,9 @@ struct ConnectionOptions: ParsableArguments {
         tls.certificateFile = cert ?? variable("CERT", "CERT_FILE")
         tls.keyFile = key ?? variable("KEY", "KEY_FILE")
         tls.trustsAnyServer = trustsAnyServer || variable("INSECURE_SKIP_TLS_VERIFY") == "true"
-        guard (tls.certificateFile == nil) == (tls.keyFile == nil) else { throw ValidationError("give both --cert and --key") }
+        guard (tls.certificateFile == nil) == (tls.keyFile == nil) else {
+            throw ValidationError("give both --cert and --key")
+        }
         return tls
     }
 
@@ -62,7 +64,9 @@ struct ConnectionOptions: ParsableArguments {
     func credentials() throws -> (name: String, password: String)? {
         guard let user = user ?? variable("USER", "USERNAME") else { return nil }
         if let password = password ?? variable("PASSWORD") { return (user, password) }
-        guard let colon = user.firstIndex(of: ":") else { throw ValidationError("--user needs a password; set ETCDCTL_PASSWORD") }
+        guard let colon = user.firstIndex(of: ":") else {
+            throw ValidationError("--user needs a password; set ETCDCTL_PASSWORD")
+        }
         return (String(user[..<colon]), String(user[colon...].dropFirst()))
     }
 
@@ -71,7 +75,9 @@ struct ConnectionOptions: ParsableArguments {
         -> CopyManifest
     {
         let urls = try urls()
-        guard urls.count == 1 else { throw ValidationError("a backup comes from one member; name only one in --endpoints") }
+        guard urls.count == 1 else {
+            throw ValidationError("a backup comes from one member; name only one in --endpoints")
+        }
         let url = urls[0].with(target: "/etclite/backup")
         var headers = HTTPClientHeaders()
         if let (name, password) = try credentials() {

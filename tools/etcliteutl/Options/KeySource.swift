@@ -14,7 +14,8 @@ struct KeySource: ParsableArguments {
 
     @Flag(
         name: .customLong("v3"),
-        help: "Use the v3 keys (the default, unless only v2 keys match). Binary keys are printed and entered as X'00FF'.")
+        help:
+            "Use the v3 keys (the default, unless only v2 keys match). Binary keys are printed and entered as X'00FF'.")
     var isV3 = false
 
     @Option(help: ArgumentHelp("The timeline to read, if the archive has several.", valueName: "id"))

@@ -13,13 +13,17 @@ struct RemoteOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Shell command that fetches the archived file %f to the path %p.", valueName: "command"))
     var restoreCommand: String?
 
-    @Option(help: ArgumentHelp("Shell command that prints the names of the archived files, one a line.", valueName: "command"))
+    @Option(
+        help: ArgumentHelp(
+            "Shell command that prints the names of the archived files, one a line.", valueName: "command"))
     var listCommand: String?
 
     var isGiven: Bool { restoreCommand != nil }
 
     func validate() throws {
-        guard isGiven == (listCommand != nil) else { throw ValidationError("give both --restore-command and --list-command") }
+        guard isGiven == (listCommand != nil) else {
+            throw ValidationError("give both --restore-command and --list-command")
+        }
     }
 
     /// Lists the archive; nil without the options.
@@ -36,7 +40,9 @@ struct RemoteOptions: ParsableArguments {
         } catch { throw StorageError.failed("cannot list the archive: \(error); check --list-command") }
         let names = [UInt8](listing).split { $0 < 0x20 }.map { String(decoding: $0, as: UTF8.self) }
         // The newest timeline must not be overlooked because it is in a directory.
-        if let name = names.first(where: { Timeline(String(decoding: $0.utf8.prefix { $0 != 0x2F }, as: UTF8.self)) != nil }) {
+        if let name = names.first(where: {
+            Timeline(String(decoding: $0.utf8.prefix { $0 != 0x2F }, as: UTF8.self)) != nil
+        }) {
             throw StorageError.rejected(
                 "--list-command printed \(name), of a timeline's directory; name that directory in both commands")
         }
@@ -53,10 +59,14 @@ struct RemoteOptions: ParsableArguments {
     /// The seconds before each further attempt. An object store fails some requests even when it works.
     private static let pauses = [0.1, 1, 3]
 
-    private static func run(_ command: ArchiveCommand, path: String, name: String, pauses: [Double]) throws(StorageError) {
+    private static func run(_ command: ArchiveCommand, path: String, name: String, pauses: [Double])
+        throws(StorageError)
+    {
         for pause in pauses {
             // A pipeline hides the failure of its first command.
-            if (try? command.run(path: path, name: name, CancellationToken())) != nil, FileOperations.size(path) ?? 0 > 0 {
+            if (try? command.run(path: path, name: name, CancellationToken())) != nil,
+                FileOperations.size(path) ?? 0 > 0
+            {
                 return
             }
             try FileOperations.remove(path)

@@ -13,7 +13,8 @@ enum Output {
 
     private static func line(_ text: String) -> [UInt8] { Array((SafeText.printable(text) + "\n").utf8) }
 
-    /// Prints a value for reading, and a newline. One without a known structure stays as it is, unless that is unsafe on a terminal.
+    /// Prints a value for reading, and a newline. One without a known structure stays as it is, unless that is unsafe
+    /// on a terminal.
     static func print(value: [UInt8], modRevision: Int64?) {
         let display = ValueDisplay(value, modRevision: modRevision)
         let isSafe = !isTerminal || KeyFormat.isText(value, allowing: ["\n", "\t"])
@@ -21,7 +22,8 @@ enum Output {
         print(display.text)
     }
 
-    /// Writes to standard output. Exits with status 2 on failure, so that output truncated by a full disk does not look complete.
+    /// Writes to standard output. Exits with status 2 on failure, so that output truncated by a full disk does not look
+    /// complete.
     static func write(_ bytes: [UInt8]) {
         let code = ProgressPrinter.write(bytes, to: STDOUT_FILENO)
         guard code != 0 else { return }
@@ -37,5 +39,7 @@ enum Output {
     static func print(json: JSONValue) { print(json.line) }
 
     /// Prints aligned `name: value` lines.
-    static func print(table rows: [(String, String)]) { print(ColumnLayout.text(rows.map { [$0 + ":", $1] }, separator: " ")) }
+    static func print(table rows: [(String, String)]) {
+        print(ColumnLayout.text(rows.map { [$0 + ":", $1] }, separator: " "))
+    }
 }

@@ -32,9 +32,12 @@ struct Remedy {
         let heal = "a member with healthy peers heals when it runs; otherwise stop it and"
         switch corruption {
         case .diverged:
-            text = "to take the majority's state, stop the member, move its own away, and start it with its usual flags:"
+            text =
+                "to take the majority's state, stop the member, move its own away, and start it with its usual flags:"
             let kept = SafeText.shellQuoted(path + ".diverged")
-            commands = ["mkdir -m 700 \(kept) && mv \(directory)/member/tree.db* \(kept)", "etclite --data-dir \(directory)"]
+            commands = [
+                "mkdir -m 700 \(kept) && mv \(directory)/member/tree.db* \(kept)", "etclite --data-dir \(directory)",
+            ]
         case .log:
             text =
                 "try to start the member, which may not need these entries. If that fails, replace it if the others have a "

@@ -32,16 +32,20 @@ extension HistoryReplay.Report {
     var verificationText: String {
         var compared: [String] = []
         if let last = comparisons.lastHashIndex {
-            compared.append("reproduced \(count(comparisons.hashes, "recorded state hash", "es")) (the last at index \(last))")
+            compared.append(
+                "reproduced \(count(comparisons.hashes, "recorded state hash", "es")) (the last at index \(last))")
         }
         if comparisons.entries > 0 {
             compared.append(
-                "reproduced the recorded counters of \(comparisons.entries) \(comparisons.entries == 1 ? "entry" : "entries")")
+                "reproduced the recorded counters of \(comparisons.entries) \(comparisons.entries == 1 ? "entry" : "entries")"
+            )
         }
         if comparisons.includesStoredState {
             compared.append("the state hash and counters match the source's state database at its applied index")
         }
-        if compared.isEmpty { compared.append("not compared: no recorded state or readable state database lies on the way") }
+        if compared.isEmpty {
+            compared.append("not compared: no recorded state or readable state database lies on the way")
+        }
         return (compared + ["the keys add up to the final state hash"]).joined(separator: "; ")
     }
 }
@@ -83,7 +87,8 @@ struct RestorePreview {
             : "\(discardedEntries) later \(discardedEntries == 1 ? "entry" : "entries"), up to \(newest.label), revision "
                 + "\(newest.revision) and v2 index \(newest.keysIndex)"
         return [
-            ("timeline", "\(plan.timeline)"), newest.archiveEndRow, ("clients will see", "the keys as of \(target.label)"),
+            ("timeline", "\(plan.timeline)"), newest.archiveEndRow,
+            ("clients will see", "the keys as of \(target.label)"),
             ("revision", bumped(target.revision, revision)), ("v2 index", bumped(target.keysIndex, keysIndex)),
             ("discarded", discarded), ("v3 watchers", v3Watchers), ("v2 watchers", v2Watchers),
             ("leases", "those of that moment return, and expire unless renewed; those granted later are gone"),
@@ -102,7 +107,8 @@ struct RestorePreview {
 
     private var v2Watchers: String {
         let cleared = "get error 401 (event index cleared), and must read again"
-        return plan.bump == 0 ? "\(cleared); those beyond index \(keysIndex) MISS CHANGES until they are restarted" : cleared
+        return plan.bump == 0
+            ? "\(cleared); those beyond index \(keysIndex) MISS CHANGES until they are restarted" : cleared
     }
 
     /// The flags that give another member the same state, even if the archive has grown meanwhile.
@@ -114,7 +120,8 @@ struct RestorePreview {
     func json(isDryRun: Bool) -> JSONValue {
         [
             "timeline": "\(plan.timeline)", "restoredTo": plan.target, "archiveEnd": plan.newest,
-            "archiveEndAgeSeconds": plan.newest.ageSeconds, "bump": plan.bump, "revision": revision, "v2Index": keysIndex,
+            "archiveEndAgeSeconds": plan.newest.ageSeconds, "bump": plan.bump, "revision": revision,
+            "v2Index": keysIndex,
             "discardedEntries": discardedEntries, "dryRun": isDryRun, "markCompacted": marksCompacted,
         ]
     }

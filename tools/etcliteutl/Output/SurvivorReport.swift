@@ -24,7 +24,9 @@ struct SurvivorReport {
             return ["\(survivor.path):"] + [identity, log, verdict(survivor)].compactMap { $0.map { "  " + $0 } }
         }
         lines += ["", "best survivor: \(choice.best?.path ?? "none")", reason, "", "Next:"]
-        for (number, step) in zip(1..., steps) { lines += ["\(number). \(step.text)"] + step.commands.map { "     " + $0 } }
+        for (number, step) in zip(1..., steps) {
+            lines += ["\(number). \(step.text)"] + step.commands.map { "     " + $0 }
+        }
         return lines.joined(separator: "\n")
     }
 
@@ -36,8 +38,10 @@ struct SurvivorReport {
             return [
                 "directory": survivor.path, "memberID": identity.map { "\($0.member)" },
                 "clusterID": identity.map { "\($0.cluster)" }, "name": member?.name, "lastTerm": last?.term.value,
-                "lastIndex": last?.index.value, "commitIndex": survivor.status?.commit.value, "learner": member?.isLearner,
-                "running": survivor.isRunning, "excluded": survivor.exclusion?.kind.rawValue, "verdict": verdict(survivor),
+                "lastIndex": last?.index.value, "commitIndex": survivor.status?.commit.value,
+                "learner": member?.isLearner,
+                "running": survivor.isRunning, "excluded": survivor.exclusion?.kind.rawValue,
+                "verdict": verdict(survivor),
             ]
         }
         return [
@@ -48,10 +52,13 @@ struct SurvivorReport {
 
     private func verdict(_ survivor: Survivor) -> String {
         if let (kind, reason) = survivor.exclusion {
-            return "excluded, \(kind == .otherCluster ? "other cluster" : kind.rawValue): \(SafeText.escaped(reason.utf8))"
+            return
+                "excluded, \(kind == .otherCluster ? "other cluster" : kind.rawValue): \(SafeText.escaped(reason.utf8))"
         }
         var parts = [
-            choice.best.map { $0.path == survivor.path ? "best" : $0.isAhead(of: survivor) ? "behind" : "as up to date" }
+            choice.best.map {
+                $0.path == survivor.path ? "best" : $0.isAhead(of: survivor) ? "behind" : "as up to date"
+            }
                 ?? "usable"
         ]
         if survivor.member?.isLearner == true { parts.append("a learner, which --force-new-cluster makes a voter") }
@@ -90,12 +97,17 @@ struct SurvivorReport {
                     commands: ["etcliteutl replay \(SafeText.shellQuoted(survivor.path)) --to now --into NEW"])
             }
             let remedy = Remedy(survivor.corruption ?? .state(canReplay: true), of: survivor.path)
-            let loss = choice.best == nil ? "is corrupt" : "is corrupt, but has later entries, which may have been acknowledged"
+            let loss =
+                choice.best == nil
+                ? "is corrupt" : "is corrupt, but has later entries, which may have been acknowledged"
             return Step(
-                text: "\(survivor.path) \(loss). Repair it, and compare the result with the others:", commands: remedy.commands)
+                text: "\(survivor.path) \(loss). Repair it, and compare the result with the others:",
+                commands: remedy.commands)
         }
         guard let best = choice.best else {
-            let restore = ["etcliteutl restore BACKUP --data-dir NEW", "etcliteutl restore --archive ARCHIVE --data-dir NEW"]
+            let restore = [
+                "etcliteutl restore BACKUP --data-dir NEW", "etcliteutl restore --archive ARCHIVE --data-dir NEW",
+            ]
             return repairs + [
                 Step(text: "\(repairs.isEmpty ? "Restore" : "Or restore") a backup or an archive:", commands: restore)
             ]
@@ -111,14 +123,19 @@ struct SurvivorReport {
         // The marker of an earlier recovery would make the member ignore the flag.
         let directory = DataDirectory(path: best.path)
         let reset =
-            MarkerFile.forced.exists(in: directory) ? ["rm " + SafeText.shellQuoted(MarkerFile.forced.path(in: directory))] : []
+            MarkerFile.forced.exists(in: directory)
+            ? ["rm " + SafeText.shellQuoted(MarkerFile.forced.path(in: directory))] : []
         return repairs + [
-            Step(text: "Stop all members, and make sure that the lost ones stay down. Writes that only they had are lost."),
             Step(
-                text: "Start the best survivor, with its TLS and other usual flags added:", commands: reset + [startCommand(best)]
+                text:
+                    "Stop all members, and make sure that the lost ones stay down. Writes that only they had are lost."),
+            Step(
+                text: "Start the best survivor, with its TLS and other usual flags added:",
+                commands: reset + [startCommand(best)]
             ),
             Step(
-                text: "Add the other members one at a time. Start each with an empty data directory and the printed settings "
+                text:
+                    "Add the other members one at a time. Start each with an empty data directory and the printed settings "
                     + "before you add the next:", commands: additions),
         ]
     }

@@ -35,7 +35,9 @@ struct AccidentQueries {
         let all = burst.deletions.flatMap { $0.removals.enumerated() }.filter { seen.insert($0.element.key).inserted }
         let rest = all.dropFirst(Int(clamping: start ?? 0))
         let rows = rest.prefix(Self.objectsPerPage).map { offset, removal in
-            scope.item(removal.change.key, isDirectory: false).adding(["isRoot": offset == 0, "index": removal.change.index])
+            scope.item(removal.change.key, isDirectory: false).adding([
+                "isRoot": offset == 0, "index": removal.change.index,
+            ])
         }
         return UIScope.page(rows, next: rows.count < rest.count ? JSONValue("\(rest.startIndex + rows.count)") : nil)
     }
@@ -54,9 +56,11 @@ struct AccidentQueries {
             "Deletions in the gap from \($0.end.text) to \($1.start.text) are not listed."
         }
         if let newest = search.bursts.first, newest.deletions.contains(where: { $0.mayBeRunning(at: now) }) {
-            warnings.append("The newest burst may still be going on. Without --until, its command follows it to its end.")
+            warnings.append(
+                "The newest burst may still be going on. Without --until, its command follows it to its end.")
         }
-        return warnings + view.excludedPrefixes.map { "The recorder left out the keys that begin with \(SafeText.escaped($0))." }
+        return warnings
+            + view.excludedPrefixes.map { "The recorder left out the keys that begin with \(SafeText.escaped($0))." }
     }
 
     private func row(_ burst: Burst) -> JSONValue {
@@ -65,7 +69,8 @@ struct AccidentQueries {
             SafeText.shortened("\($0.root.node.key.qualifiedResource) \($0.root.node.key.qualifiedName)", to: 100)
         }
         let title = names.joined(separator: ", ") + (names.count < burst.deletions.count ? ", …" : "")
-        let counts = SafeText.shortened(burst.counts.map { "\($0.count) \($0.resource)" }.joined(separator: ", "), to: 2000)
+        let counts = SafeText.shortened(
+            burst.counts.map { "\($0.count) \($0.resource)" }.joined(separator: ", "), to: 2000)
         return [
             "id": burst.first.index, "time": TimeText.json(burst.first.time), "title": SafeText.escaped(title.utf8),
             "counts": SafeText.escaped(counts.utf8), "objects": burst.objectCount, "isUndone": burst.isUndone,
@@ -76,8 +81,8 @@ struct AccidentQueries {
 
 /// The search for the bursts of deletions that `etclitectl kube deleted` lists.
 ///
-/// It decodes every change of an object, which is slow on a long history. It therefore runs in short steps, between which other
-/// requests are served, and keeps its state, so that a later request reads only the new entries.
+/// It decodes every change of an object, which is slow on a long history. It therefore runs in short steps, between
+/// which other requests are served, and keeps its state, so that a later request reads only the new entries.
 struct AccidentSearch {
     private static let stepDuration = Duration.milliseconds(250)
     private static let entriesPerRead: UInt64 = 500
@@ -92,7 +97,7 @@ struct AccidentSearch {
     init(prefix: String) {
         self.prefix = prefix
         log = DeletionLog(prefix: prefix)
-     }
+    }
 
     /// Runs one step. Returns the progress in percent, or nil once `bursts` is complete.
     mutating func advance(in view: StoreView) throws(HistoryError) -> Int? {

@@ -42,8 +42,8 @@ struct ChangeQueries {
         return UIScope.page(rows, next: next)
     }
 
-    /// Returns the last changes before the one at `end` and `offset`, newest first. It returns fewer than `limit` only if there are
-    /// no more, or if they fill a page.
+    /// Returns the last changes before the one at `end` and `offset`, newest first. It returns fewer than `limit` only
+    /// if there are no more, or if they fill a page.
     ///
     /// Changes can only be read forwards, so this reads ever longer ranges of indexes.
     func newestChanges(upTo end: UInt64, offset: Int = .max, limit: Int) throws(HistoryError) -> [Numbered] {
@@ -75,7 +75,9 @@ struct ChangeQueries {
 
     /// The differences between the moment and the end of its window.
     func differences(from start: [UInt8]?) throws(HistoryError) -> JSONValue {
-        try page(after: scope.index, upTo: scope.window.upperBound, from: start) { $0.isUnchanged ? nil : ($0, $0.kind) }
+        try page(after: scope.index, upTo: scope.window.upperBound, from: start) {
+            $0.isUnchanged ? nil : ($0, $0.kind)
+        }
     }
 
     /// The keys whose last change in the window removed them.
@@ -86,7 +88,8 @@ struct ChangeQueries {
     }
 
     private func page(
-        after first: UInt64, upTo last: UInt64, from start: [UInt8]?, _ select: (KeyDifference) -> (KeyDifference, String)?
+        after first: UInt64, upTo last: UInt64, from start: [UInt8]?,
+        _ select: (KeyDifference) -> (KeyDifference, String)?
     )
         throws(HistoryError) -> JSONValue
     {

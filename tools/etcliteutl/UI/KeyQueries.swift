@@ -58,7 +58,9 @@ struct KeyQueries {
             return ["facts": "The key does not exist at this moment."]
         }
         let display = ValueDisplay(state.value, modRevision: state.modified, options: scope.options)
-        let warning = removal.map { "Deleted at \(TimeText.seconds($0.time)) by \($0.author). This was its last value." }
+        let warning = removal.map {
+            "Deleted at \(TimeText.seconds($0.time)) by \($0.author). This was its last value."
+        }
         let facts: [String?] = [
             state.isDirectory ? "directory" : display.object?.summary ?? display.format.rawValue,
             GoFormat.size(Int64(state.value.count)), "created @\(state.created)", "modified @\(state.modified)",
@@ -76,10 +78,13 @@ struct KeyQueries {
             item.adding(["keys": amount.keys, "bytes": amount.bytes, "size": GoFormat.size(amount.bytes)])
         }
         var groups = report.groups.map {
-            row(UIScope.item($0.prefix, isPrefix: $0.prefix.last == UIScope.slash && $0.prefix != scope.name), $0.amount)
+            row(
+                UIScope.item($0.prefix, isPrefix: $0.prefix.last == UIScope.slash && $0.prefix != scope.name), $0.amount
+            )
         }
         if report.other.keys > 0 { groups.append(row(["label": "(other)"], report.other)) }
-        let total = "Keys at this moment: \(report.total.keys). With their values they take \(GoFormat.size(report.total.bytes))."
+        let total =
+            "Keys at this moment: \(report.total.keys). With their values they take \(GoFormat.size(report.total.bytes))."
         return ["groups": groups, "total": total]
     }
 }

@@ -3,8 +3,8 @@ import Kubernetes
 
 /// The keys of a Kubernetes cluster, as the page groups them.
 ///
-/// A namespace has keys below many prefixes. The page selects it as if it were one: `/registry/*/shop/`, or `/registry/*//` for the
-/// objects without a namespace.
+/// A namespace has keys below many prefixes. The page selects it as if it were one: `/registry/*/shop/`, or
+/// `/registry/*//` for the objects without a namespace.
 struct ObjectLayout {
     /// The `--etcd-prefix` of kube-apiserver.
     let prefix: String
@@ -21,7 +21,9 @@ struct ObjectLayout {
 
     func namespace(ofSelector selector: [UInt8]) -> String? {
         let start = ObjectKey.root(prefix) + Array("*/".utf8)
-        guard selector.starts(with: start), selector.count > start.count, selector.last == UIScope.slash else { return nil }
+        guard selector.starts(with: start), selector.count > start.count, selector.last == UIScope.slash else {
+            return nil
+        }
         return String(validating: selector.dropFirst(start.count).dropLast(), as: UTF8.self)
     }
 
@@ -32,12 +34,15 @@ struct ObjectLayout {
         let component = Array("/\(name)/".utf8)
         return { key in
             // Comparing bytes first spares most keys the parsing.
-            key == own || Self.directory(of: key).suffix(component.count) == component[...] && object(key)?.namespace == name
+            key == own
+                || Self.directory(of: key).suffix(component.count) == component[...] && object(key)?.namespace == name
         }
     }
 
     /// The key up to its last slash.
-    static func directory(of key: [UInt8]) -> ArraySlice<UInt8> { key[..<((key.lastIndex(of: UIScope.slash) ?? -1) + 1)] }
+    static func directory(of key: [UInt8]) -> ArraySlice<UInt8> {
+        key[..<((key.lastIndex(of: UIScope.slash) ?? -1) + 1)]
+    }
 
     /// The prefixes of leases and events, and the key with which the API servers coordinate compactions.
     var noisyPrefixes: [[UInt8]] {

@@ -23,7 +23,9 @@ struct TimelineQueries {
         let buckets: [JSONValue] = try scope.view.activity(of: scope.keys, between: bounds.map(\.index)).map {
             ["start": $0.start, "end": $0.end, "written": $0.written, "removed": $0.removed]
         }
-        let ticks = stride(from: 0, to: bounds.count, by: Self.bars / Self.ticks).map { TimeText.json(bounds[$0].time) ?? .null }
+        let ticks = stride(from: 0, to: bounds.count, by: Self.bars / Self.ticks).map {
+            TimeText.json(bounds[$0].time) ?? .null
+        }
         return [
             "source": scope.view.path, "windows": scope.changes.windows, "start": start, "end": end, "buckets": buckets,
             "ticks": ticks,
@@ -37,12 +39,15 @@ struct TimelineQueries {
         var selection = scope.name.isEmpty ? "All \(scope.space.name) keys" : KeyFormat.format(scope.name)
         if scope.layout != nil, scope.name.isEmpty { selection = "The whole cluster" }
         if let namespace = scope.namespace {
-            selection = namespace.isEmpty ? "Objects without a namespace" : "Namespace " + SafeText.escaped(namespace.utf8)
+            selection =
+                namespace.isEmpty ? "Objects without a namespace" : "Namespace " + SafeText.escaped(namespace.utf8)
         }
         return [
             "index": scope.index, "time": TimeText.json(position.time),
-            "position": scope.describe(index: scope.index, revision: position.revision(of: scope.space)), "selection": selection,
-            "purpose": purpose, "command": command, "parents": scope.parents.map(UIQuery.encode), "notices": scope.view.notices,
+            "position": scope.describe(index: scope.index, revision: position.revision(of: scope.space)),
+            "selection": selection,
+            "purpose": purpose, "command": command, "parents": scope.parents.map(UIQuery.encode),
+            "notices": scope.view.notices,
         ]
     }
 
@@ -64,8 +69,8 @@ struct TimelineQueries {
 
 /// Divides a retained window into intervals of equal duration, without reading every entry.
 ///
-/// The entries stay in the order of the log. The duration is summed between samples, and a stretch between two samples in which the
-/// clock was set has no width. Entries without a time have no width either.
+/// The entries stay in the order of the log. The duration is summed between samples, and a stretch between two samples
+/// in which the clock was set has no width. Entries without a time have no width either.
 struct TimeAxis {
     /// A time, which is 0 if unknown, and the last entry up to it.
     typealias Point = (index: UInt64, time: Int64)
@@ -78,7 +83,8 @@ struct TimeAxis {
 
     init(_ history: RecordedHistory) { self.history = history }
 
-    /// The `count` + 1 bounds of the intervals, from the window's first index to its last. None if the window has no entries.
+    /// The `count` + 1 bounds of the intervals, from the window's first index to its last. None if the window has no
+    /// entries.
     mutating func divide(_ window: ClosedRange<UInt64>, into count: Int) throws(HistoryError) -> [Point] {
         let start = window.lowerBound
         let end = window.upperBound
@@ -108,7 +114,8 @@ struct TimeAxis {
     }
 
     /// Bisects for the last entry whose time `isEarly`; `start` if there is none.
-    private mutating func lastIndex(from start: UInt64, before end: UInt64, isEarly: (Int64) -> Bool) throws(HistoryError)
+    private mutating func lastIndex(from start: UInt64, before end: UInt64, isEarly: (Int64) -> Bool)
+        throws(HistoryError)
         -> UInt64
     {
         var low = start

@@ -8,8 +8,8 @@ import Recovery
 
 /// One page of a list in the tree that has deleted keys too: a search, or a level of the view by namespace and kind.
 ///
-/// A row stands for the keys that begin with its name. It is marked as deleted if the window removed one of them up to the moment,
-/// and none exists at the moment.
+/// A row stands for the keys that begin with its name. It is marked as deleted if the window removed one of them up to
+/// the moment, and none exists at the moment.
 struct TreeListing {
     private static let limit = PageLimit(items: 200, bytes: 1 << 20)
     /// A page ends after this many existing keys, even if it is empty.
@@ -30,9 +30,13 @@ struct TreeListing {
     }
 
     /// The namespaces, the kinds in a namespace, or the objects of a kind.
-    static func objects(in scope: UIScope, _ layout: ObjectLayout, from start: [UInt8]?) throws(HistoryError) -> JSONValue {
+    static func objects(in scope: UIScope, _ layout: ObjectLayout, from start: [UInt8]?) throws(HistoryError)
+        -> JSONValue
+    {
         if let namespace = scope.namespace {
-            let listing = try TreeListing(layout.allKeys, in: scope, from: start) { kind(of: $0, in: namespace, layout) }
+            let listing = try TreeListing(layout.allKeys, in: scope, from: start) {
+                kind(of: $0, in: namespace, layout)
+            }
             return listing.page { key, _ in
                 let label = layout.object(key)?.qualifiedResource ?? ""
                 return UIScope.item(Array(ObjectLayout.directory(of: key)), isPrefix: true, label: label)
@@ -60,7 +64,9 @@ struct TreeListing {
     }
 
     /// - Parameter classify: Returns the name of a key's row, if it has one, and how a scan continues after that key.
-    private init(_ keys: KeySelection, in scope: UIScope, from start: [UInt8]?, classify: ([UInt8]) -> ([UInt8]?, ScanStep))
+    private init(
+        _ keys: KeySelection, in scope: UIScope, from start: [UInt8]?, classify: ([UInt8]) -> ([UInt8]?, ScanStep)
+    )
         throws(HistoryError)
     {
         self.start = start ?? []

@@ -8,7 +8,8 @@ import Presentation
 import Recovery
 import StorageFiles
 
-/// Serves the page of `etcliteutl ui` and its queries. Every route needs the token and a loopback `Host`, and none writes.
+/// Serves the page of `etcliteutl ui` and its queries. Every route needs the token and a loopback `Host`, and none
+/// writes.
 ///
 /// The queries run on the event loop, one at a time: the only client that gets that far is the operator's browser.
 final class UIResponder: HTTPResponder {
@@ -32,8 +33,8 @@ final class UIResponder: HTTPResponder {
     private let root: [UInt8]
     /// Defeats DNS rebinding. Any port is accepted, so that an SSH tunnel works.
     private let policy = BrowserPolicy(origins: [], hosts: ["127.0.0.1", "localhost", "::1"])
-    /// The view of a backup or an archive, which is costly to verify. A directory is opened for each request instead, because a read
-    /// transaction would make the WAL of its server grow, and a server may start at any time.
+    /// The view of a backup or an archive, which is costly to verify. A directory is opened for each request instead,
+    /// because a read transaction would make the WAL of its server grow, and a server may start at any time.
     private var keptView: StoreView?
     /// The headers of a directory's closed segments, which each request would otherwise read again.
     private var catalog: SegmentCatalog?
@@ -57,7 +58,9 @@ final class UIResponder: HTTPResponder {
         guard policy.disallowedHost(in: request) == nil, hasToken(target) else {
             return reject(.forbidden, "forbidden; open the address that etcliteutl ui printed")
         }
-        guard request.verb == .get || request.verb == .head else { return reject(.methodNotAllowed, "this view is read-only") }
+        guard request.verb == .get || request.verb == .head else {
+            return reject(.methodNotAllowed, "this view is read-only")
+        }
         let query = UIQuery(target.dropFirst(root.count))
         if let file = Self.files[query.path] {
             let fields = [("Content-Type", "\(file.type); charset=utf-8")]
@@ -105,9 +108,11 @@ final class UIResponder: HTTPResponder {
             }
             return AccidentQueries(scope: scope, search: search).list(from: start)
         case "api/accident":
-            return try AccidentQueries(scope: scope(), search: search).objects(of: query.number("id"), from: query.number("from"))
+            return try AccidentQueries(scope: scope(), search: search).objects(
+                of: query.number("id"), from: query.number("from"))
         case "api/timeline": return try scope().narrowingChanges { try TimelineQueries(scope: $0).timeline() }
-        case "api/moment": return try TimelineQueries(scope: scope()).moment(isDeletedOnly: query.text("tab") == "deleted")
+        case "api/moment":
+            return try TimelineQueries(scope: scope()).moment(isDeletedOnly: query.text("tab") == "deleted")
         case "api/seek":
             return try scope().narrowingChanges {
                 try TimelineQueries(scope: $0).seek(isEarlier: query.text("step") == "earlier")
@@ -117,9 +122,12 @@ final class UIResponder: HTTPResponder {
         case "api/search": return try TreeListing.search(query["text"] ?? [], in: scope(), from: query["from"])
         case "api/value": return try KeyQueries(scope: scope()).value()
         case "api/space": return try KeyQueries(scope: scope()).usage()
-        case "api/history": return try scope().narrowingChanges { try ChangeQueries(scope: $0).history(from: query.text("from")) }
-        case "api/since": return try scope().narrowingChanges { try ChangeQueries(scope: $0).differences(from: query["from"]) }
-        case "api/deleted": return try scope().narrowingChanges { try ChangeQueries(scope: $0).deletedKeys(from: query["from"]) }
+        case "api/history":
+            return try scope().narrowingChanges { try ChangeQueries(scope: $0).history(from: query.text("from")) }
+        case "api/since":
+            return try scope().narrowingChanges { try ChangeQueries(scope: $0).differences(from: query["from"]) }
+        case "api/deleted":
+            return try scope().narrowingChanges { try ChangeQueries(scope: $0).deletedKeys(from: query["from"]) }
         default: return nil
         }
     }

@@ -30,7 +30,8 @@ struct UIQuery {
 
     /// The form in which the page passes a key back.
     static func encode(_ key: [UInt8]) -> JSONValue {
-        JSONValue(GoText.percentEncoded(key) { (0x61...0x7a).contains($0 | 0x20) || "0123456789/-_.:".utf8.contains($0) })
+        JSONValue(
+            GoText.percentEncoded(key) { (0x61...0x7a).contains($0 | 0x20) || "0123456789/-_.:".utf8.contains($0) })
     }
 }
 
@@ -107,15 +108,19 @@ struct UIScope {
     /// The rows above the selected object or kind in the view by namespace, outermost first.
     var parents: [[UInt8]] {
         // A kind has the namespace of any object in it.
-        guard let layout, namespace == nil, let object = layout.object(isPrefix ? name + Array("any".utf8) : name) else {
+        guard let layout, namespace == nil, let object = layout.object(isPrefix ? name + Array("any".utf8) : name)
+        else {
             return []
         }
-        return [layout.selector(ofNamespace: object.namespace)] + (isPrefix ? [] : [Array(ObjectLayout.directory(of: name))])
+        return [layout.selector(ofNamespace: object.namespace)]
+            + (isPrefix ? [] : [Array(ObjectLayout.directory(of: name))])
     }
 
     func hides(_ key: [UInt8]) -> Bool { hiddenPrefixes.contains { key.starts(with: $0) } }
 
-    func folds(_ difference: KeyDifference) -> Bool { !hiddenPrefixes.isEmpty && layout?.isNodeHeartbeat(difference) == true }
+    func folds(_ difference: KeyDifference) -> Bool {
+        !hiddenPrefixes.isEmpty && layout?.isNodeHeartbeat(difference) == true
+    }
 
     /// Runs a query of changes without those of other namespaces and of hidden keys, whose values are then never read.
     /// `body` must not read states, which are derived from the changes.
@@ -128,8 +133,10 @@ struct UIScope {
 
     /// Nil if the window has no change of the key up to `end`.
     func lastChange(of key: [UInt8], upTo end: UInt64) throws(HistoryError) -> KeyChange? {
-        try changes.differences(of: KeySelection(space, KeyRange(key)), after: window.lowerBound, upTo: end, limit: PageLimit())
-            .differences.first?.last
+        try changes.differences(
+            of: KeySelection(space, KeyRange(key)), after: window.lowerBound, upTo: end, limit: PageLimit()
+        )
+        .differences.first?.last
     }
 
     /// Names an index and its revision.

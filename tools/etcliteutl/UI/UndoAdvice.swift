@@ -34,7 +34,8 @@ struct UndoAdvice {
             guard try isDeleted(object, at: until, layout) else { return nil }
             purpose = "To bring it back, with all that its deletion took along"
             let containers = [
-                ("CRD", ObjectKey(crd: object.qualifiedResource)), ("namespace", ObjectLayout.key(ofNamespace: object.namespace)),
+                ("CRD", ObjectKey(crd: object.qualifiedResource)),
+                ("namespace", ObjectLayout.key(ofNamespace: object.namespace)),
             ]
             for (kind, container) in containers {
                 guard try isDeleted(container, at: end, layout) else { continue }
@@ -44,13 +45,17 @@ struct UndoAdvice {
             }
         }
         let namespace = subject.namespace.isEmpty ? [] : [subject.namespace]
-        let name = [subject.isNamespace ? "namespace" : subject.isCRD ? "crd" : subject.qualifiedResource, subject.name]
+        let name = [
+            subject.isNamespace ? "namespace" : subject.isCRD ? "crd" : subject.qualifiedResource, subject.name,
+        ]
         guard (name + namespace).allSatisfy(Self.isSafeArgument) else { return nil }
         var words = ["kube", "undelete"] + name
         if !namespace.isEmpty { words += ["-n"] + namespace }
-        // A source may end before the cluster does, so the command names the deletion that the page shows. A backup shows none:
-        // the deletion is after its last index.
-        if needsSource && scope.view.kind != .backup || until < scope.view.lastIndex { words += ["--until", "\(until)"] }
+        // A source may end before the cluster does, so the command names the deletion that the page shows. A backup
+        // shows none: the deletion is after its last index.
+        if needsSource && scope.view.kind != .backup || until < scope.view.lastIndex {
+            words += ["--until", "\(until)"]
+        }
         return (purpose + " (it shows a preview and asks first):", command(words))
     }
 
@@ -72,11 +77,13 @@ struct UndoAdvice {
         if !scope.isPrefix { words.append("--exact") }
         if isDeletedOnly { words.append("--deleted-only") }
         let purpose =
-            isDeletedOnly ? "To bring back the keys of this moment that are absent now" : "To revert the selection to this moment"
+            isDeletedOnly
+            ? "To bring back the keys of this moment that are absent now" : "To revert the selection to this moment"
         return (purpose + " (it shows a preview and asks first):", command(words))
     }
 
-    /// Quoting does not cover a word that `etclitectl` takes for a flag, or control characters, which act when they are pasted.
+    /// Quoting does not cover a word that `etclitectl` takes for a flag, or control characters, which act when they are
+    /// pasted.
     private static func isSafeArgument(_ word: String) -> Bool {
         let bytes = Array(word.utf8)
         guard let first = bytes.first else { return false }
@@ -95,7 +102,8 @@ struct UndoAdvice {
         var words = ["etclitectl"] + arguments
         if scope.space == .v3, needsSource {
             words += [
-                "--source", view.path.hasPrefix("/") ? view.path : FileManager.default.currentDirectoryPath + "/" + view.path,
+                "--source",
+                view.path.hasPrefix("/") ? view.path : FileManager.default.currentDirectoryPath + "/" + view.path,
             ]
             if let timeline = source.timeline { words += ["--timeline", timeline] }
         }

@@ -2,8 +2,9 @@ import GoCompat
 
 /// The API version that runs a command line.
 ///
-/// `ETCDCTL_API` decides if it is set. Otherwise the version is 3, as in etcdctl since 3.4, unless the command exists only in
-/// version 2, or is written in a form that only version 2 has. Connection flags never decide: both spellings work with version 3.
+/// `ETCDCTL_API` decides if it is set. Otherwise the version is 3, as in etcdctl since 3.4, unless the command exists
+/// only in version 2, or is written in a form that only version 2 has. Connection flags never decide: both spellings
+/// work with version 3.
 enum APIChoice: Equatable {
     case v2
     /// `isExplicit` is false if `ETCDCTL_API` is unset.

@@ -28,7 +28,8 @@ struct CommandLineRunner: Sendable {
             var context = context
             if isEtcdutl {
                 context.environment = context.environment.filter { $0.key == "ETCDCTL_ETCD_VERSION" }
-                let help = V3.HelpPages(program: program, summary: "etcd's offline commands.", globalFlags: Etcdutl.flags)
+                let help = V3.HelpPages(
+                    program: program, summary: "etcd's offline commands.", globalFlags: Etcdutl.flags)
                 try await V3.Runner(context: context, help: help, commands: Etcdutl.commands).run(words)
                 return 0
             }
@@ -37,7 +38,8 @@ struct CommandLineRunner: Sendable {
             switch try APIChoice(words, extra: extra, environment: context.environment) {
             case .v2: try await dispatch(words, help: HelpText(program: program))
             case .v3(isExplicit: true):
-                try await V3.Runner(context: context, help: V3.HelpPages(program: program), commands: v3Commands).run(words)
+                try await V3.Runner(context: context, help: V3.HelpPages(program: program), commands: v3Commands).run(
+                    words)
             case .v3(isExplicit: false):
                 context.environment = V2Spelling.translated(context.environment)
                 context.isAPIExplicit = false
@@ -64,7 +66,8 @@ struct CommandLineRunner: Sendable {
         let global = try showingUsage(page, after: ".") { try FlagParser(flags: globalFlags).parse(words) }
         if global.bool("help") { return context.console.out(page) }
         if global.bool("version") {
-            return context.console.out("etcdctl version: \(HelpText.version)\nAPI version: 2\n" + context.program.releaseLine)
+            return context.console.out(
+                "etcdctl version: \(HelpText.version)\nAPI version: 2\n" + context.program.releaseLine)
         }
         try await run(oneOf: commands, prefix: "", words: global.arguments, page: page, global: global, help: help)
     }
@@ -115,7 +118,9 @@ struct CommandLineRunner: Sendable {
     }
 
     /// If `parse` fails, prints the error and the help to stdout, and throws the error for stderr.
-    private func showingUsage(_ page: String, after separator: String, _ parse: () throws -> ParsedFlags) throws -> ParsedFlags {
+    private func showingUsage(_ page: String, after separator: String, _ parse: () throws -> ParsedFlags) throws
+        -> ParsedFlags
+    {
         do {
             return try parse()
         } catch let error as FlagError {

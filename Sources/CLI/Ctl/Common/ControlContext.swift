@@ -17,8 +17,8 @@ struct ControlContext: Sendable {
     let exitOnInterrupt: @Sendable () -> Void
     /// Waits for SIGINT or SIGTERM. After this is called, those signals no longer terminate the process.
     var waitForInterrupt: @Sendable () async -> Void = { try? await Task.sleep(for: .seconds(1 << 32)) }
-    /// Looks up a domain's client endpoints in DNS SRV records. `name` is a service name suffix, usually empty. Blocks the
-    /// thread.
+    /// Looks up a domain's client endpoints in DNS SRV records. `name` is a service name suffix, usually empty. Blocks
+    /// the thread.
     var findTargets: @Sendable (_ domain: String, _ name: String) throws -> [ServiceDiscovery.Target] = {
         try ServiceDiscovery.targets("etcd-client", suffix: $1, domain: $0)
     }
@@ -26,7 +26,8 @@ struct ControlContext: Sendable {
     /// Returns the endpoints in the domain's SRV records, and reports the insecure ones that it drops.
     ///
     /// - Parameter errorPrefix: Precedes the message of a failed lookup.
-    func discoverEndpoints(in domain: String?, name: String = "", allowInsecure: Bool, errorPrefix: String = "") async throws
+    func discoverEndpoints(in domain: String?, name: String = "", allowInsecure: Bool, errorPrefix: String = "")
+        async throws
         -> [String]
     {
         guard let domain else { return [] }

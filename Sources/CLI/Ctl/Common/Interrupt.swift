@@ -3,8 +3,8 @@ import Glibc
 
 /// Turns SIGINT and SIGTERM into an event that tasks can wait for.
 ///
-/// The signal handler writes to a pipe that is never read. The pipe therefore stays readable, and a signal that arrives between two
-/// waits ends the second one.
+/// The signal handler writes to a pipe that is never read. The pipe therefore stays readable, and a signal that arrives
+/// between two waits ends the second one.
 enum Interrupt {
     /// Nil if the process has no free descriptors. The signals then keep their default action.
     private static let ends: (read: Int32, write: Int32)? = {
@@ -15,7 +15,8 @@ enum Interrupt {
         return (ends[0], ends[1])
     }()
 
-    /// Waits for a signal or for the task's cancellation. From the first call on, the signals no longer terminate the process.
+    /// Waits for a signal or for the task's cancellation. From the first call on, the signals no longer terminate the
+    /// process.
     @Sendable static func wait() async {
         let (events, continuation) = AsyncStream.makeStream(of: Void.self)
         // This access initializes `ends` before a signal handler can read it.

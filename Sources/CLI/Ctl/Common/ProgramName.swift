@@ -1,6 +1,7 @@
 import OperatorText
 
-/// The name under which the client was invoked. Under one of etcd's names, it adds nothing to etcd's version and errors.
+/// The name under which the client was invoked. Under one of etcd's names, it adds nothing to etcd's version and
+/// errors.
 struct ProgramName: Sendable, CustomStringConvertible {
     let description: String
 

@@ -1,8 +1,8 @@
 import GoCompat
 import OperatorText
 
-/// The command line of etcd's offline tool. The program has it under the name `etcdutl`, and `etcliteutl` passes it the commands
-/// that it does not have itself.
+/// The command line of etcd's offline tool. The program has it under the name `etcdutl`, and `etcliteutl` passes it the
+/// commands that it does not have itself.
 package enum Etcdutl {
     /// Whether a command line of `etcliteutl`, without the program name, is one of etcdutl's.
     package static func hasCommand(in words: [String]) -> Bool {
@@ -37,14 +37,17 @@ package enum Etcdutl {
             name: "snapshot", usage: "Manages etcd node snapshots", argumentsUsage: "<subcommand>",
             action: .group([
                 V3.CommandTable.snapshotRestore, V3.CommandTable.snapshotStatus,
-                .unsupported("save", "it needs a running server; run: etcdctl snapshot save FILE", status: CommandError.badUsage),
+                .unsupported(
+                    "save", "it needs a running server; run: etcdctl snapshot save FILE", status: CommandError.badUsage),
             ])),
         V3.CommandTable.version(of: "etcdutl"),
         Command(
-            name: "completion", usage: CommandTable.completion.usage, argumentsUsage: CommandTable.completion.argumentsUsage,
+            name: "completion", usage: CommandTable.completion.usage,
+            argumentsUsage: CommandTable.completion.argumentsUsage,
             action: .v2(completion)),
         .unsupported("check", "etclite keeps serving v2 keys; to check a data directory, run: etcliteutl verify DIR"),
-        .unsupported("migrate", "a server upgrades its files when it starts; to go back to etcd, run: etcliteutl export"),
+        .unsupported(
+            "migrate", "a server upgrades its files when it starts; to go back to etcd, run: etcliteutl export"),
         .unsupported("hash", "etclite has no bbolt buckets; run: etcdutl hashkv FILE"),
         .unsupported("list-bucket", "etclite has no bbolt buckets; run: sqlite3 -readonly DIR/member/tree.db .tables"),
         .unsupported("iterate-bucket", "etclite has no bbolt buckets; run: etcliteutl ls DIR"),
@@ -61,7 +64,8 @@ package enum Etcdutl {
     @Sendable private static func completion(_ invocation: Invocation) async throws {
         try CompletionCommand.print(
             ProgramManual(
-                name: "etcdutl", summary: "etcd's offline commands for etclite", version: BuildVersion.etclite, chapter: 1,
+                name: "etcdutl", summary: "etcd's offline commands for etclite", version: BuildVersion.etclite,
+                chapter: 1,
                 synopsis: ["etcdutl command [options] [arguments...]"],
                 options: [("Global options", flags.map(CompletionCommand.describe))],
                 commands: commands.filter(\.isSupported).map(CompletionCommand.describe),

@@ -6,9 +6,11 @@ import Recovery
 import StateStore
 import StorageFiles
 
-/// The history of one store in a data directory, a backup or an archive, up to the state that it had at `init` or `refresh`.
+/// The history of one store in a data directory, a backup or an archive, up to the state that it had at `init` or
+/// `refresh`.
 final class FileHistory: HistorySource {
-    static let otherClusterFlag = Flag("other-cluster", kind: .bool, usage: "accept a --source of another Kubernetes cluster")
+    static let otherClusterFlag = Flag(
+        "other-cluster", kind: .bool, usage: "accept a --source of another Kubernetes cluster")
 
     let space: KeySpace
     let isFiltered = false
@@ -38,7 +40,8 @@ final class FileHistory: HistorySource {
         isRunning = view.isRunning
         isBackup = view.kind == .backup
         isDirectory = view.kind == .directory
-        excluded = ExcludedPrefixes(value: space == .v2 ? [] : Array(view.excludedPrefixes.joined(separator: "\n".utf8)))
+        excluded = ExcludedPrefixes(
+            value: space == .v2 ? [] : Array(view.excludedPrefixes.joined(separator: "\n".utf8)))
     }
 
     private func view() throws -> StoreView {
@@ -67,7 +70,9 @@ final class FileHistory: HistorySource {
         }
         let present: KeyState?
         let own: KeyState?
-        do { present = try await target.states(of: [key])[key] } catch V3.CallError.rejected(_, TargetCluster.deniedMessage) {
+        do { present = try await target.states(of: [key])[key] } catch V3.CallError.rejected(
+            _, TargetCluster.deniedMessage)
+        {
             if needsProof { throw rejection("you may not read the namespace kube-system") }
             return
         }
@@ -76,7 +81,8 @@ final class FileHistory: HistorySource {
         do {
             // An archive was opened without its base snapshots, and may have none.
             let states =
-                try view().kind == .archive ? StoreView(path, timeline: timeline, scope: .keys(at: .index(now.index))) : view()
+                try view().kind == .archive
+                ? StoreView(path, timeline: timeline, scope: .keys(at: .index(now.index))) : view()
             own = try states.state(of: key, in: .v3, at: now.index)
         } catch {
             if needsProof { throw rejection("the source has no readable state that shows the namespace kube-system") }
@@ -109,7 +115,8 @@ final class FileHistory: HistorySource {
     func position(at moment: Moment) throws -> HistoryPosition {
         if isBackup {
             if [.latest, .index(now.index), .revision(now.revision)].contains(moment) { return now }
-            throw CommandError(v3: "a backup has only one state, here \(now.text); name no moment, or use an archive as --source")
+            throw CommandError(
+                v3: "a backup has only one state, here \(now.text); name no moment, or use an archive as --source")
         }
         let view = try view()
         return try view.changes.position(at: min(view.index(at: moment, in: space), now.index))
@@ -121,7 +128,9 @@ final class FileHistory: HistorySource {
     }
 
     func requireUsableHistory(hasFoundChanges: Bool) throws {
-        guard !hasFoundChanges, isDirectory, HistoryFile.all(in: DataDirectory(path: path).history).isEmpty else { return }
+        guard !hasFoundChanges, isDirectory, HistoryFile.all(in: DataDirectory(path: path).history).isEmpty else {
+            return
+        }
         throw StorageError.rejected(
             "\(path) has no history: it is turned off, or no server has recorded any yet. Check --history-retention")
     }
@@ -139,14 +148,18 @@ final class FileHistory: HistorySource {
         }
     }
 
-    func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?) throws -> DifferencePage {
+    func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?) throws
+        -> DifferencePage
+    {
         var page = try view().changes.differences(
-            of: keys, after: start, upTo: end, limit: pageSize.map { PageLimit(items: $0, bytes: 32 << 20) } ?? PageLimit())
+            of: keys, after: start, upTo: end,
+            limit: pageSize.map { PageLimit(items: $0, bytes: 32 << 20) } ?? PageLimit())
         page.differences.removeAll { $0.key == ExcludedPrefixes.key }
         return page
     }
 
-    /// Returns the first of the selected keys that exist at `index`, in order, and the key at which the next page starts.
+    /// Returns the first of the selected keys that exist at `index`, in order, and the key at which the next page
+    /// starts.
     func page(of keys: KeySelection, at index: UInt64, limit: Int = 500, withValues: Bool = true) throws
         -> (found: [(key: [UInt8], state: KeyState)], next: [UInt8]?)
     {

@@ -5,7 +5,8 @@ import Presentation
 import Recovery
 import StorageFiles
 
-/// A data directory, a backup or an archive on a command line: `--source` of `etclitectl`, or the first argument of `etcliteutl`.
+/// A data directory, a backup or an archive on a command line: `--source` of `etclitectl`, or the first argument of
+/// `etcliteutl`.
 package struct FileSource {
     let path: String
     let timeline: String?
@@ -37,14 +38,18 @@ package struct FileSource {
         let excluded = space == .v2 ? [] : view.excludedPrefixes.map { SafeText.escaped($0) }
         view.notices.forEach(note)
         if !excluded.isEmpty {
-            note("the keys that begin with \(excluded.joined(separator: ", ")) are missing, because the recorder excluded them")
+            note(
+                "the keys that begin with \(excluded.joined(separator: ", ")) are missing, because the recorder excluded them"
+            )
         }
         progress?("searching", 0, nil)
         return view
     }
 
     /// Runs `body` with the named keys and the log index of `moment`, which is nil for the present.
-    package func read(_ name: KeyArgument, at moment: Moment?, _ body: (StoreView, KeySelection, UInt64) throws -> Void) throws {
+    package func read(_ name: KeyArgument, at moment: Moment?, _ body: (StoreView, KeySelection, UInt64) throws -> Void)
+        throws
+    {
         let view = try open(.keys(at: moment))
         let reported = view.notices
         let space = chooseStore { view.matches(name.keys(in: $0), at: moment) }
@@ -56,15 +61,17 @@ package struct FileSource {
     func history(of name: KeyArgument, from start: Moment?, to end: Moment?) throws -> FileHistory {
         let view = try open(.changes(from: start, to: end))
         guard view.kind != .backup else {
-            throw StorageError.rejected("\(path) is a backup, which has no history; name a data directory or an archive")
+            throw StorageError.rejected(
+                "\(path) is a backup, which has no history; name a data directory or an archive")
         }
         return try FileHistory(view, of: self, space: chooseStore { view.mentions(name.keys(in: $0)) })
     }
 
-    /// The store that a flag names. Otherwise it is v3, unless only v2 has a match. Points out matches that the choice leaves out.
+    /// The store that a flag names. Otherwise it is v3, unless only v2 has a match. Points out matches that the choice
+    /// leaves out.
     ///
-    /// - Parameter matches: Nil if that is unknown. Such a store is preferred to one without a match, so that the query reports
-    ///   why it cannot be read, and not that the key is missing.
+    /// - Parameter matches: Nil if that is unknown. Such a store is preferred to one without a match, so that the query
+    ///   reports why it cannot be read, and not that the key is missing.
     private func chooseStore(matches: (KeySpace) -> Bool?) -> KeySpace {
         if let space {
             let other: KeySpace = space == .v2 ? .v3 : .v2
@@ -87,7 +94,8 @@ package struct FileSource {
 }
 
 extension StoreView {
-    /// Whether a query of this moment concerns the store of these keys; nil if its state is not retained, or is unreadable.
+    /// Whether a query of this moment concerns the store of these keys; nil if its state is not retained, or is
+    /// unreadable.
     fileprivate func matches(_ keys: KeySelection, at moment: Moment?) -> Bool? {
         do throws(HistoryError) {
             if try hasKeys(keys, at: index(at: moment, in: keys.space)) { return true }

@@ -7,10 +7,12 @@ import Presentation
 import ProcessSupport
 import Recovery
 
-/// `etclitectl forget`: shows what goes and what remains, asks, and waits for the members. See "Erasing a secret" in docs/history.md.
+/// `etclitectl forget`: shows what goes and what remains, asks, and waits for the members. See "Erasing a secret" in
+/// docs/history.md.
 struct ForgetCommand {
     static let command = Command(
-        name: "forget", usage: "Erases the history before a moment on every member", argumentsUsage: "[options] --before <when>",
+        name: "forget", usage: "Erases the history before a moment on every member",
+        argumentsUsage: "[options] --before <when>",
         description: """
             Erases old changes from each member's history, Raft log, base snapshots and set-aside files, and compacted values from its
             database. A member that is down does so when it returns. Needs the role root, asks first, and cannot be undone.
@@ -60,14 +62,17 @@ struct ForgetCommand {
         let (statuses, problems) = await command.askMembers()
         command.printPreview(position, statuses, compacted: first.status.compactedRevision)
         command.printProblems(problems)
-        if let note = moment.indexNote(at: position, in: history.space, flag: "--before") { invocation.console.line(note) }
+        if let note = moment.indexNote(at: position, in: history.space, flag: "--before") {
+            invocation.console.line(note)
+        }
         guard invocation.flags.bool("yes") || invocation.console.confirms("Forget? This cannot be undone.") else {
             throw CommandError(lines: "\nNothing was erased. To forget, answer y or add --yes.")
         }
         var request = Inspect.Request()
         request.upTo = position.index
         let accepted: Inspect.ForgetReport
-        do throws(Inspect.Failure) { accepted = try await client.call(Inspect.forgetPath, request, at: endpoint) } catch {
+        do throws(Inspect.Failure) { accepted = try await client.call(Inspect.forgetPath, request, at: endpoint) } catch
+        {
             throw CommandError(v3: error.message)
         }
         try await command.wait(for: accepted.status.applied, atMost: limit, earlierProblems: problems)
@@ -79,10 +84,13 @@ struct ForgetCommand {
         var windows: [RetainedWindow] = []
         await history.askAllMembers()
         if history.members.contains(where: \.status.isRecording) {
-            do { return try await history.position(at: moment) } catch HistoryError.notRetained(let kept) { windows = kept }
+            do { return try await history.position(at: moment) } catch HistoryError.notRetained(let kept) {
+                windows = kept
+            }
         }
         let choice = windows.isEmpty ? "" : "name one within \(windows.text), or "
-        throw CommandError(v3: "no member has the history of that moment, so nothing was erased; \(choice)use --before now")
+        throw CommandError(
+            v3: "no member has the history of that moment, so nothing was erased; \(choice)use --before now")
     }
 
     /// Returns the statuses by member ID and, if one is missing, the errors.
@@ -96,7 +104,8 @@ struct ForgetCommand {
             case .success(let report) where report.origin.cluster == origin.cluster:
                 statuses[report.origin.member] = report.status
             case .success: problems.append("\(endpoint.text) belongs to another cluster")
-            case .failure(let error): problems.append((error.reason == .denied ? "\(endpoint.text): " : "") + error.message)
+            case .failure(let error):
+                problems.append((error.reason == .denied ? "\(endpoint.text): " : "") + error.message)
             }
         }
         return (statuses, members.contains { statuses[$0] == nil } ? problems : [])
@@ -119,14 +128,17 @@ struct ForgetCommand {
         console.line("Old values will remain in:")
         console.line("  the keys that had them at that moment, and the history of each such key's next change")
         if max(compacted, 1) < position.revision {
-            console.line("  the v3 revisions that are not compacted; first run: etclitectl compaction \(position.revision)")
+            console.line(
+                "  the v3 revisions that are not compacted; first run: etclitectl compaction \(position.revision)")
         }
         if statuses.values.contains(where: { $0.oldestEvent > 0 && $0.oldestEvent <= position.keysIndex }) {
             console.line("  the v2 events that are kept for watches, until --v2-max-events newer ones replace them")
         }
         console.line("  every backup and saved snapshot, and the disks of removed members")
         for member in members {
-            for copy in statuses[member]?.copies ?? ["no response, so its archive is unknown"] { printItem(copy, of: member) }
+            for copy in statuses[member]?.copies ?? ["no response, so its archive is unknown"] {
+                printItem(copy, of: member)
+            }
         }
     }
 
@@ -135,7 +147,8 @@ struct ForgetCommand {
         let deadline = ContinuousClock.now + limit
         console.line("The cluster has accepted the command:")
         var printed: [UInt64: String] = [:]
-        // A member that erases may be slow to respond. It gets all the remaining time, unless one is known to be silent.
+        // A member that erases may be slow to respond. It gets all the remaining time, unless one is known to be
+        // silent.
         func timeout(after problems: [String]) -> Duration {
             let remaining = max(ContinuousClock.now.duration(to: deadline), Self.responseTimes.lowerBound)
             return min(remaining, client.queryTimeout, problems.isEmpty ? remaining : Self.responseTimes.upperBound)

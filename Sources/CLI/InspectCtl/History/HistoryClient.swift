@@ -7,8 +7,8 @@ import OperatorText
 
 /// Reads the history of one key store from a live cluster.
 ///
-/// Each member records its own history, and has a gap where it was caught up by a snapshot. The client therefore turns to the
-/// other members when the first one lacks a range, and joins their windows.
+/// Each member records its own history, and has a gap where it was caught up by a snapshot. The client therefore turns
+/// to the other members when the first one lacks a range, and joins their windows.
 ///
 /// Its methods throw `HistoryError` or `CommandError`.
 final class HistoryClient: HistorySource {
@@ -33,7 +33,8 @@ final class HistoryClient: HistorySource {
     /// The endpoints that have not been asked yet.
     private var candidates: [V3.Endpoint] = []
     private let console: Console
-    /// The nanoseconds by which the cluster's time of day is at most ahead of this host's; 0 unless they certainly differ.
+    /// The nanoseconds by which the cluster's time of day is at most ahead of this host's; 0 unless they certainly
+    /// differ.
     private var clockDifference: Int128 = 0
     private var ttlReading = (time: Int64(0), at: ContinuousClock.now)
 
@@ -46,7 +47,8 @@ final class HistoryClient: HistorySource {
     }
 
     convenience init(_ invocation: V3.Invocation, space: KeySpace) async throws {
-        try await self.init(InspectClient(invocation, usesToken: space == .v3), space: space, console: invocation.console)
+        try await self.init(
+            InspectClient(invocation, usesToken: space == .v3), space: space, console: invocation.console)
     }
 
     init(_ connection: InspectClient, space: KeySpace, console: Console) async throws {
@@ -80,7 +82,8 @@ final class HistoryClient: HistorySource {
     func askAllMembers() async -> Bool {
         let endpoints = candidates
         candidates = []
-        let results: [Result<Inspect.Status, _>] = await connection.callAll(statusPath, Inspect.Request(), at: endpoints)
+        let results: [Result<Inspect.Status, _>] = await connection.callAll(
+            statusPath, Inspect.Request(), at: endpoints)
         for (endpoint, result) in zip(endpoints, results) {
             switch result {
             case .success(let status): add(Member(endpoint: endpoint, status: status))
@@ -126,7 +129,9 @@ final class HistoryClient: HistorySource {
         printProblems()
         guard members.isEmpty || members.contains(where: \.status.isRecording) else {
             return CommandError(
-                v3: "the history is turned off; start the members with a --history-retention and --history-max-bytes above 0")
+                v3:
+                    "the history is turned off; start the members with a --history-retention and --history-max-bytes above 0"
+            )
         }
         return HistoryError.notRetained(windows)
     }
@@ -159,7 +164,8 @@ final class HistoryClient: HistorySource {
     }
 
     /// Returns nil if the member has failed. It is then no longer used.
-    private func call<Response: Decodable>(_ query: Inspect.Query, _ request: Inspect.Request, at member: Member) async throws
+    private func call<Response: Decodable>(_ query: Inspect.Query, _ request: Inspect.Request, at member: Member)
+        async throws
         -> Response?
     {
         do throws(Inspect.Failure) {
@@ -268,9 +274,13 @@ final class HistoryClient: HistorySource {
             let (member, upTo) = try await source(after: after, upTo: end)
             request.after = after
             request.upTo = upTo
-            guard let response: Inspect.Differences = try await call(.differences, request, at: member) else { continue }
+            guard let response: Inspect.Differences = try await call(.differences, request, at: member) else {
+                continue
+            }
             let later = response.page(in: space)
-            if let next = later.next, next.compareBytes(to: keys.range.start) <= 0 { throw Self.noProgress(at: member.endpoint) }
+            if let next = later.next, next.compareBytes(to: keys.range.start) <= 0 {
+                throw Self.noProgress(at: member.endpoint)
+            }
             isFiltered = isFiltered || response.isFiltered
             page = page.followed(by: later)
             after = upTo
@@ -289,7 +299,8 @@ extension DifferencePage {
         let next = [next, later.next].compactMap { $0 }.min { $0.compareBytes(to: $1) < 0 }
         var byKey = Dictionary(differences.map { ($0.key, $0) }) { first, _ in first }
         for difference in later.differences { byKey[difference.key, default: difference].last = difference.last }
-        let complete = byKey.values.filter { difference in next.map { difference.key.compareBytes(to: $0) < 0 } ?? true }
+        let complete = byKey.values.filter { difference in next.map { difference.key.compareBytes(to: $0) < 0 } ?? true
+        }
         return DifferencePage(differences: complete.sorted { $0.key.compareBytes(to: $1.key) < 0 }, next: next)
     }
 }

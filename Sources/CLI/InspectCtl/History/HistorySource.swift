@@ -9,8 +9,8 @@ import Recovery
 
 /// The past of one key store: the cluster's own history, or the files that `--source` names.
 ///
-/// Files may lag behind the cluster or come from another one, so present states and guards must come from `TargetCluster`.
-/// The methods throw `HistoryError`, `StorageError`, `CommandError` or `V3.CallError`.
+/// Files may lag behind the cluster or come from another one, so present states and guards must come from
+/// `TargetCluster`. The methods throw `HistoryError`, `StorageError`, `CommandError` or `V3.CallError`.
 protocol HistorySource: AnyObject {
     var space: KeySpace { get }
     /// The last state that the source has.
@@ -31,15 +31,18 @@ protocol HistorySource: AnyObject {
         of keys: KeySelection, matching filter: ChangeFilter, after start: UInt64, upTo end: UInt64, pageSize: Int?,
         _ body: (KeyChange) -> Bool
     ) async throws
-    /// Returns the first page of the keys that the entries after `start` and up to `end` changed, including those whose changes
-    /// cancel out. `keys.resuming(at: page.next)` gives the next one. `last.before` of a difference is not meaningful.
-    func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?) async throws -> DifferencePage
+    /// Returns the first page of the keys that the entries after `start` and up to `end` changed, including those whose
+    /// changes cancel out. `keys.resuming(at: page.next)` gives the next one. `last.before` of a difference is not
+    /// meaningful.
+    func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?) async throws
+        -> DifferencePage
     /// Advances `now`, if the source grows.
     func refresh() async throws
     /// Prints a note for the operator.
     func note(_ text: String)
 
-    /// Closes the files of a running directory, whose WAL grows while they are open. Call it before waiting; a query reopens them.
+    /// Closes the files of a running directory, whose WAL grows while they are open. Call it before waiting; a query
+    /// reopens them.
     func pause()
 }
 
@@ -56,8 +59,8 @@ extension HistorySource {
         return time > max(now.time, Int64(Date().timeIntervalSince1970 * 1e9))
     }
 
-    /// Resolves the moment after which changes are listed, which may be before the first entry. An ambiguous time gives its
-    /// earliest meaning, so that the listing omits nothing.
+    /// Resolves the moment after which changes are listed, which may be before the first entry. An ambiguous time gives
+    /// its earliest meaning, so that the listing omits nothing.
     func index(since moment: Moment) async throws -> UInt64 {
         do { return try await position(at: moment).index } catch let error as HistoryError {
             if let index = error.initialIndex { return index }
@@ -76,7 +79,8 @@ extension HistorySource {
         }
     }
 
-    /// Throws for an ambiguous time, for a command that writes the state of that moment. It leaves other errors to the query.
+    /// Throws for an ambiguous time, for a command that writes the state of that moment. It leaves other errors to the
+    /// query.
     func requireUnambiguous(_ moment: Moment?) async throws {
         guard let moment, case .time = moment else { return }
         do { _ = try await position(at: moment) } catch {
@@ -96,7 +100,9 @@ extension HistorySource {
         }
     }
 
-    func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: (KeyChange) -> Void) async throws {
+    func visitChanges(of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: (KeyChange) -> Void)
+        async throws
+    {
         try await visitChanges(of: keys, matching: ChangeFilter(), after: start, upTo: end, pageSize: nil) {
             body($0)
             return true
@@ -120,7 +126,8 @@ extension HistorySource {
 extension V3.Invocation {
     static let sourceFlags = [
         Flag(
-            "source", kind: .string(), usage: "read the past from this data directory, backup or archive instead of the cluster"),
+            "source", kind: .string(),
+            usage: "read the past from this data directory, backup or archive instead of the cluster"),
         Flag("timeline", kind: .string(), usage: "the timeline to read, if the archive in --source has several"),
         InspectCommands.progressFlag,
     ]

@@ -42,12 +42,15 @@ struct InspectClient: Sendable {
     /// Repeats the request while the member is busy, and after a new login if it is denied: the token may have expired.
     ///
     /// - Throws: A failure whose message names the endpoint, unless every member would give the same one.
-    func call<Response: Decodable>(_ path: String, _ request: Inspect.Request, at endpoint: V3.Endpoint, timeout: Duration? = nil)
+    func call<Response: Decodable>(
+        _ path: String, _ request: Inspect.Request, at endpoint: V3.Endpoint, timeout: Duration? = nil
+    )
         async throws(Inspect.Failure) -> Response
     {
         let base = endpoint.url.target.hasSuffix("/") ? String(endpoint.url.target.dropLast()) : endpoint.url.target
         var message = HTTPClientRequest(
-            method: "POST", url: endpoint.url.with(target: base + path + (isSerializable ? Inspect.serializableQuery : "")),
+            method: "POST",
+            url: endpoint.url.with(target: base + path + (isSerializable ? Inspect.serializableQuery : "")),
             body: Array(Inspect.encode(request)))
         let deadline = ContinuousClock.now + (timeout ?? queryTimeout)
         var mayLogIn = true
@@ -83,7 +86,8 @@ struct InspectClient: Sendable {
     /// Describes a response that did not come from the route's handler.
     private static func failure(_ response: HTTPClientResponse, path: String) -> Inspect.Failure {
         switch response.status {
-        case 401 where [Inspect.trafficPath, Inspect.forgetPath, Inspect.upgradePath].contains(path), 403: return .denied
+        case 401 where [Inspect.trafficPath, Inspect.forgetPath, Inspect.upgradePath].contains(path), 403:
+            return .denied
         case 401:
             return Inspect.Failure(
                 .denied,
@@ -114,8 +118,9 @@ struct InspectClient: Sendable {
         let endpoints = await v3.endpointsByLiveness()
         for endpoint in endpoints {
             let timeout = endpoint == endpoints.last ? nil : memberTimeout
-            do throws(Inspect.Failure) { return (try await call(path, request, at: endpoint, timeout: timeout), endpoint) } catch
-            {
+            do throws(Inspect.Failure) {
+                return (try await call(path, request, at: endpoint, timeout: timeout), endpoint)
+            } catch {
                 guard error.reason != .denied, error.reason != .invalid else { throw CommandError(v3: error.message) }
                 problems.append(error.message)
             }
@@ -145,8 +150,8 @@ struct InspectClient: Sendable {
 
     /// The given endpoints and the advertised URLs of the peers, except `endpoint`, which reported them.
     func otherEndpoints(than endpoint: V3.Endpoint, _ origin: Inspect.Origin) -> [V3.Endpoint] {
-        // Credentials that were sent over TLS are never sent without it. A member's URL has no path; with one, a server could
-        // make this client post to any route of any host.
+        // Credentials that were sent over TLS are never sent without it. A member's URL has no path; with one, a server
+        // could make this client post to any route of any host.
         let advertised = origin.peers.flatMap(\.clientURLs).compactMap { try? V3.Invocation.endpoint($0, scheme: "") }
             .filter { ($0.url.isEncrypted || !endpoint.url.isEncrypted) && ["", "/"].contains($0.url.target) }
         var others: [V3.Endpoint] = []

@@ -13,19 +13,22 @@ package enum InspectCommands {
         UpgradeCommands.command,
     ]
 
-    static let progressFlag = Flag("progress", kind: .bool, usage: "report progress even if standard error is not a terminal")
+    static let progressFlag = Flag(
+        "progress", kind: .bool, usage: "report progress even if standard error is not a terminal")
     static let v3Flag = Flag("v3", kind: .bool, usage: "use the v3 API (the default)")
     private static let storeFlags =
         V3.Invocation.sourceFlags + [
             Flag("v2", kind: .bool, usage: "use the v2 keys, where a prefix names a directory"),
-            Flag("v3", kind: .bool, usage: "use the v3 keys (the default, unless only v2 keys match in --source)"), consistency,
+            Flag("v3", kind: .bool, usage: "use the v3 keys (the default, unless only v2 keys match in --source)"),
+            consistency,
         ]
     private static let consistency = Flag(
         "consistency", kind: .string(default: "l"),
         usage: "Linearizable(l), or Serializable(s), which works without a quorum but may miss recent writes")
 
     private static let history = Command(
-        name: "history", usage: "Shows who changed a key, when, and from which value to which", argumentsUsage: "[options] <key>",
+        name: "history", usage: "Shows who changed a key, when, and from which value to which",
+        argumentsUsage: "[options] <key>",
         description: """
             Prints the changes oldest first, also those of revisions that have been compacted. With -w json, one object per line.
 
@@ -39,12 +42,15 @@ package enum InspectCommands {
             Flag("limit", kind: .int, usage: "stop after this many changes; 0 shows all"),
             Flag("brief", kind: .bool, usage: "print one line for each change, without the values"),
             Flag("action", kind: .strings, usage: "show only these actions, such as put or delete,expire"),
-            Flag("by", kind: .strings, usage: "show only the changes of this user or client certificate; may be repeated"),
+            Flag(
+                "by", kind: .strings, usage: "show only the changes of this user or client certificate; may be repeated"
+            ),
             Flag("exclude", kind: .strings, usage: "leave out the keys with this prefix; may be repeated"),
         ] + storeFlags, action: .v3(printHistory))
 
     private static let diff = Command(
-        name: "diff", usage: "Shows the keys that differ between two moments", argumentsUsage: "[options] [prefix] --from <when>",
+        name: "diff", usage: "Shows the keys that differ between two moments",
+        argumentsUsage: "[options] [prefix] --from <when>",
         description: """
             Prints the keys that were added, changed or deleted, in byte order. With -w json, one object per line.
 
@@ -58,7 +64,8 @@ package enum InspectCommands {
         ] + storeFlags, action: .v3(printDifferences))
 
     private static let usage = Command(
-        name: "du", usage: "Shows the keys and bytes below a prefix, largest group first", argumentsUsage: "[options] [prefix]",
+        name: "du", usage: "Shows the keys and bytes below a prefix, largest group first",
+        argumentsUsage: "[options] [prefix]",
         description: """
             Counts the bytes of the keys and their values, without earlier revisions.
 
@@ -67,7 +74,9 @@ package enum InspectCommands {
         examples: ["/registry/ --depth 2", "--source /var/lib/etclite --at '2h ago'"],
         flags: [
             Flag("at", kind: .string(), usage: "with --source, count the keys as they were at <when>"),
-            Flag("depth", kind: .number(default: 1), usage: "the number of path components after the prefix that name a group"),
+            Flag(
+                "depth", kind: .number(default: 1),
+                usage: "the number of path components after the prefix that name a group"),
             Flag("prefix", kind: .bool, usage: "count the keys with this prefix (the default)"),
         ] + storeFlags, action: .v3(printUsage))
 
@@ -76,7 +85,9 @@ package enum InspectCommands {
         description: "Counts the reads and writes of both APIs on all members for a few seconds. Needs the role root.",
         examples: ["", "--duration 30s --depth 3"],
         flags: [
-            Flag("duration", kind: .duration(default: 3_000_000_000, text: "3s", allowsDays: true), usage: "how long to count"),
+            Flag(
+                "duration", kind: .duration(default: 3_000_000_000, text: "3s", allowsDays: true),
+                usage: "how long to count"),
             Flag("depth", kind: .number(default: 2), usage: "the number of directories that name a prefix"),
             Flag("limit", kind: .number(default: 20), usage: "the number of prefixes and of clients to list"),
             Flag("v2", kind: .bool, usage: "count only the requests of the v2 API"),
@@ -86,7 +97,9 @@ package enum InspectCommands {
     private static let status = Command(
         name: "status", usage: "Shows how far back the history of each member reaches", argumentsUsage: "[options]",
         examples: ["", "--consistency s -w json"],
-        flags: [Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API"), v3Flag, consistency, progressFlag],
+        flags: [
+            Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API"), v3Flag, consistency, progressFlag,
+        ],
         action: .v3(printStatus))
 
     @Sendable private static func printHistory(_ invocation: V3.Invocation) async throws {
@@ -96,7 +109,8 @@ package enum InspectCommands {
         let flags = invocation.flags
         let filter: ChangeFilter
         do {
-            filter = try ChangeFilter(actions: flags.list("action"), users: flags.list("by"), excluded: flags.list("exclude"))
+            filter = try ChangeFilter(
+                actions: flags.list("action"), users: flags.list("by"), excluded: flags.list("exclude"))
         } catch {
             throw CommandError(usage: "--action: \(error)")
         }
@@ -155,7 +169,8 @@ package enum InspectCommands {
         let members: [JSONValue] = client.members.map { member in
             [
                 "id": GoFormat.hex(member.status.origin.member), "endpoint": member.endpoint.text,
-                "recording": member.status.isRecording, "windows": member.windows, "allowedBytes": member.status.allowedBytes,
+                "recording": member.status.isRecording, "windows": member.windows,
+                "allowedBytes": member.status.allowedBytes,
                 "limitedBySize": member.status.isLimitedBySize, "baseNeededBytes": member.status.bytesNeededForBase,
             ]
         }
@@ -170,7 +185,8 @@ extension V3.Invocation {
     /// Whether to print JSON instead of text. These commands have no other formats.
     func printsJSON() throws(CommandError) -> Bool {
         guard [.json, .simple, .table].contains(options.format) else {
-            throw CommandError(v3: "this command prints text or JSON; use -w simple or -w json", status: CommandError.badFeature)
+            throw CommandError(
+                v3: "this command prints text or JSON; use -w simple or -w json", status: CommandError.badFeature)
         }
         return options.format == .json
     }

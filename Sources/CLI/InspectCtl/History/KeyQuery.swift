@@ -37,7 +37,9 @@ package struct KeyQuery {
     /// Prints what is retained even if the query reaches beyond it, and fails afterwards.
     ///
     /// - Parameter limit: 0 for all changes.
-    package func printHistory(since: Moment?, until: Moment?, filter: ChangeFilter, limit: Int, isBrief: Bool) async throws {
+    package func printHistory(since: Moment?, until: Moment?, filter: ChangeFilter, limit: Int, isBrief: Bool)
+        async throws
+    {
         let history = try await openHistory(from: since, to: until)
         if let since, history.isInFuture(since) { errorLine("--since is in the future; check its date and time zone.") }
         let end = if let until { try await history.index(until: until) } else { history.now.index }
@@ -75,7 +77,8 @@ package struct KeyQuery {
         if let since {
             do { start = try await history.index(since: since) } catch let error as HistoryError {
                 if case .unclearTime = error { throw error }
-                // A moment that cannot be resolved lies before a window, so the windows that start later are wanted whole.
+                // A moment that cannot be resolved lies before a window, so the windows that start later are wanted
+                // whole.
                 let later = await history.allWindows().filter { $0.starts(after: since, in: history.space) }
                 return (later.map { ($0.start.index, min($0.end.index, end)) }, error)
             }
@@ -99,7 +102,8 @@ package struct KeyQuery {
         var isEmpty = true
         var compared: UInt64 = 0
         let keys = name.keys(in: history.space)
-        try await history.visitDifferences(of: keys, after: start, upTo: end, pageSize: Self.differencesPerPage) { differences in
+        try await history.visitDifferences(of: keys, after: start, upTo: end, pageSize: Self.differencesPerPage) {
+            differences in
             compared += UInt64(differences.count)
             ProgressPrinter.report("comparing keys", compared)
             for difference in differences where !difference.isUnchanged {
@@ -118,7 +122,8 @@ package struct KeyQuery {
         switch source {
         case .files(let files):
             try files.read(name, at: moment) { view, keys, index in
-                print(try view.usage(of: keys, at: index, emptyUsage(of: keys), progress: files.progress), of: keys.space)
+                print(
+                    try view.usage(of: keys, at: index, emptyUsage(of: keys), progress: files.progress), of: keys.space)
             }
         case .cluster(let invocation):
             guard moment == nil else {
@@ -134,7 +139,9 @@ package struct KeyQuery {
             repeat {
                 let (part, endpoint): (Inspect.Usage, _) = try await client.callAny(
                     Inspect.Query.usage.path(in: keys.space), request)
-                if let next = part.next, !cursors.insert(Array(next)).inserted { throw HistoryClient.noProgress(at: endpoint) }
+                if let next = part.next, !cursors.insert(Array(next)).inserted {
+                    throw HistoryClient.noProgress(at: endpoint)
+                }
                 part.add(to: &usage)
                 ProgressPrinter.report("counting keys", UInt64(clamping: usage.report.total.keys))
                 request.cursor = part.next

@@ -57,7 +57,9 @@ struct TargetCluster {
             }
             do {
                 let response = try await client.call(.transaction, request, timeout: connection.queryTimeout)
-                for found in response.responses.flatMap(\.responseRange.kvs) { states[Array(found.key)] = Self.state(found) }
+                for found in response.responses.flatMap(\.responseRange.kvs) {
+                    states[Array(found.key)] = Self.state(found)
+                }
                 rest = rest.dropFirst(size)
             } catch V3.CallError.rejected(_, "etcdserver: too many operations in txn request") where size > 1 {
                 size /= 2
@@ -81,7 +83,9 @@ struct TargetCluster {
     }
 
     /// Visits the selected keys that exist, in order. The pages may be of different revisions.
-    func visitKeys(_ keys: KeySelection, withValues: Bool = true, _ body: ([UInt8], KeyState) throws -> Void) async throws {
+    func visitKeys(_ keys: KeySelection, withValues: Bool = true, _ body: ([UInt8], KeyState) throws -> Void)
+        async throws
+    {
         var remaining: KeySelection? = keys
         while let selection = remaining {
             let (found, next) = try await page(of: selection, withValues: withValues)
@@ -92,7 +96,8 @@ struct TargetCluster {
 
     private static func state(_ found: Mvccpb_KeyValue) -> KeyState {
         KeyState(
-            value: Array(found.value), created: found.createRevision, modified: found.modRevision, version: found.version,
+            value: Array(found.value), created: found.createRevision, modified: found.modRevision,
+            version: found.version,
             lease: found.lease)
     }
 }

@@ -28,7 +28,8 @@ enum TopCommand {
             let members = samples.count == 1 ? "1 member" : "\(samples.count) members"
             let scope = "in \(Double(milliseconds) / 1000) s on \(members)"
             guard !clients.rows.isEmpty else { return invocation.console.line("No key requests \(scope).") }
-            return invocation.console.line("Key requests \(scope):\n\n\(prefixes.text("PREFIX"))\n\n\(clients.text("CLIENT"))")
+            return invocation.console.line(
+                "Key requests \(scope):\n\n\(prefixes.text("PREFIX"))\n\n\(clients.text("CLIENT"))")
         }
         let json: JSONValue = [
             "milliseconds": milliseconds, "members": samples.count, "prefixes": prefixes.json("prefix"),
@@ -52,14 +53,17 @@ enum TopCommand {
         var problems = [String]()
         for result in results {
             switch result {
-            case .success(let sample): if sample.origin.cluster == first.origin.cluster { samples[sample.origin.member] = sample }
+            case .success(let sample):
+                if sample.origin.cluster == first.origin.cluster { samples[sample.origin.member] = sample }
             case .failure(let failure): problems.append(failure.message)
             }
         }
         guard !samples.isEmpty else { throw CommandError(v3: problems.joined(separator: "\n")) }
         let missing = ([first.origin.member] + first.origin.peers.map(\.member)).filter { samples[$0] == nil }
         if !missing.isEmpty {
-            let members = missing.map { "the requests of member \(GoFormat.hex($0)) are missing; add its address to --endpoints" }
+            let members = missing.map {
+                "the requests of member \(GoFormat.hex($0)) are missing; add its address to --endpoints"
+            }
             for line in problems + members { invocation.console.errorLine("Warning: " + line) }
         }
         return Array(samples.values)
@@ -77,11 +81,13 @@ private struct TrafficTable {
             let counts = row.counts
             let tenths = Int128(row.counts.requests) * 10_000 / Int128(milliseconds)
             return [
-                "\(tenths / 10).\(tenths % 10)", "\(counts.reads)", "\(counts.writes)", GoFormat.size(counts.writtenBytes),
+                "\(tenths / 10).\(tenths % 10)", "\(counts.reads)", "\(counts.writes)",
+                GoFormat.size(counts.writtenBytes),
                 "v\(row.name.api)", row.name.text.map { KeyFormat.format(Array($0)) } ?? "(other)",
             ]
         }
-        return ColumnLayout.text([["PER SECOND", "READS", "WRITES", "WRITTEN", "API", heading]] + lines, isRightAligned: true)
+        return ColumnLayout.text(
+            [["PER SECOND", "READS", "WRITES", "WRITTEN", "API", heading]] + lines, isRightAligned: true)
     }
 
     func json(_ field: String) -> [JSONValue] {

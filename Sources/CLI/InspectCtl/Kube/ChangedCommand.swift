@@ -37,7 +37,9 @@ enum ChangedCommand {
         guard !isJSON else { return }
 
         let objects = log.edited
-        if objects.contains(where: { $0.deletion != nil }) { console.line("For the deletions, see `etclitectl kube deleted`.") }
+        if objects.contains(where: { $0.deletion != nil }) {
+            console.line("For the deletions, see `etclitectl kube deleted`.")
+        }
         let edits = objects.compactMap { ObjectEdit($0) }.filter { !$0.fields.isEmpty }
         let rollbacks = Set(edits.compactMap { log.rollback(of: $0) }).map { rollback in
             (["To undo Helm's upgrade: " + rollback.words.commandText, rollback.warning] as [String?]).compactMap { $0 }
@@ -59,7 +61,8 @@ extension ObjectHistoryReader {
 
     /// The command for edits that are in doubt. It names the object and the managers, which leaves nothing to guess.
     func commandToRevertAnyway(_ object: EditedObject) -> String {
-        command("revert", object.key.arguments + arguments(selecting: [object], by: object.managers), keepingFilters: false)
+        command(
+            "revert", object.key.arguments + arguments(selecting: [object], by: object.managers), keepingFilters: false)
     }
 
     private func arguments(selecting objects: [EditedObject], by managers: [String]) -> [String] {

@@ -18,7 +18,8 @@ enum DeletedCommand {
         examples: ["--since '1h ago'", "-n shop -l app=web"],
         flags: [
             Flag("since", kind: .string(), usage: "list the deletions after <when>, instead of all that are retained"),
-            Flag("until", kind: .string(), usage: "list the deletions that began up to <when>"), KubeCommands.selectorFlag,
+            Flag("until", kind: .string(), usage: "list the deletions that began up to <when>"),
+            KubeCommands.selectorFlag,
         ], action: .v3(run))
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
@@ -35,7 +36,9 @@ enum DeletedCommand {
             if isJSON {
                 console.line(burst.json(command: command).line)
             } else {
-                for line in [burst.text] + burst.deletions.lines + ["  To undo it: " + command, ""] { console.line(line) }
+                for line in [burst.text] + burst.deletions.lines + ["  To undo it: " + command, ""] {
+                    console.line(line)
+                }
             }
         }
         if deletions.isEmpty { try await requireKubernetes(in: reader) }
@@ -47,13 +50,16 @@ enum DeletedCommand {
             burst.first.index <= reader.selection.after
                 && burst.deletions.contains { $0.removals.contains { $0.change.index > reader.selection.after } }
         }
-        if let cut { console.errorLine("A burst began before --since. To see all of it, give --since \(cut.arguments[1]).") }
+        if let cut {
+            console.errorLine("A burst began before --since. To see all of it, give --since \(cut.arguments[1]).")
+        }
         for line in reader.selection.routine(in: deletions).routineLines + [reader.coverage] { console.errorLine(line) }
     }
 
     /// For another store or prefix, "no deletions" would read as "nothing was lost".
     static func requireKubernetes(in reader: ObjectHistoryReader) async throws {
-        let namespaces = KeySelection(.v3, prefix: ObjectKey(resource: "namespaces", name: "").bytes(prefix: reader.prefix))
+        let namespaces = KeySelection(
+            .v3, prefix: ObjectKey(resource: "namespaces", name: "").bytes(prefix: reader.prefix))
         var page = reader.files.flatMap { try? $0.page(of: namespaces, at: $0.now.index, limit: 1) }
         if let live = reader.history as? HistoryClient {
             if await live.allWindows().isEmpty { throw live.notRetained() }

@@ -7,12 +7,15 @@ import Presentation
 
 /// `etclitectl kube`: the history of a Kubernetes cluster, by object instead of by key.
 enum KubeCommands {
-    static let prefixFlag = Flag("etcd-prefix", kind: .string(default: "/registry"), usage: "the --etcd-prefix of kube-apiserver")
+    static let prefixFlag = Flag(
+        "etcd-prefix", kind: .string(default: "/registry"), usage: "the --etcd-prefix of kube-apiserver")
 
-    static let selectorFlag = Flag("selector", "l", kind: .string(), usage: "only the objects with these labels, such as app=web")
+    static let selectorFlag = Flag(
+        "selector", "l", kind: .string(), usage: "only the objects with these labels, such as app=web")
 
     static let managerFlag = Flag(
-        "by", kind: .strings, usage: "only the writes of this field manager, even if it is a controller; may be repeated")
+        "by", kind: .strings,
+        usage: "only the writes of this field manager, even if it is a controller; may be repeated")
 
     static let command = Command(
         name: "kube", usage: "Shows the past of Kubernetes objects, and undoes deletions and changes",
@@ -38,7 +41,8 @@ extension V3.Invocation {
         let crds = KeySelection(.v3, prefix: ObjectKey(crd: "").bytes(prefix: flags.string("etcd-prefix")))
         var found: Set<ObjectKey> = []
         func add(_ crd: KeyState?) { if let crd, let key = name.key(definedBy: crd.value) { found.insert(key) } }
-        // The full name works without the CRDs, which the user may not read, or an archive may have no base snapshot for.
+        // The full name works without the CRDs, which the user may not read, or an archive may have no base snapshot
+        // for.
         try? await cluster?.visitKeys(crds) { _, crd in add(crd) }
         if let files = history as? FileHistory {
             for crd in (try? files.page(of: crds, at: files.now.index, limit: .max).found) ?? [] { add(crd.state) }

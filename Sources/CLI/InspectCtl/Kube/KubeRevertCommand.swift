@@ -57,12 +57,14 @@ struct KubeRevertCommand {
         }
     }
 
-    /// A terminal, such as that of `kubectl exec -it`, ends each line with a carriage return. In a comment, `sh` ignores that.
+    /// A terminal, such as that of `kubectl exec -it`, ends each line with a carriage return. In a comment, `sh`
+    /// ignores that.
     private static func write(script: [String], to console: Console) {
         console.line(script.map { console.isTerminal ? $0 + " #" : $0 }.joined(separator: "\n"))
     }
 
-    /// Throws unless the history has every change of the selected time. Otherwise the first values that it has may be the bad ones.
+    /// Throws unless the history has every change of the selected time. Otherwise the first values that it has may be
+    /// the bad ones.
     private static func requireWholeHistory(in reader: ObjectHistoryReader, upTo revision: Int64) throws {
         let lastGap = reader.gaps(upTo: revision).last { $0.start.index < reader.selection.upTo }
         guard lastGap != nil || !reader.isStartRetained else { return }
@@ -78,7 +80,8 @@ struct KubeRevertCommand {
         guard flags.given.contains("since"), invocation.arguments.isEmpty || !flags.given.contains("selector") else {
             throw CommandError(
                 usage:
-                    "give --since, and narrow it with -n and either -l or an object. `etclitectl kube changed` lists the choices")
+                    "give --since, and narrow it with -n and either -l or an object. `etclitectl kube changed` lists the choices"
+            )
         }
         self.invocation = invocation
         isJSON = try invocation.printsJSON()
@@ -103,12 +106,14 @@ struct KubeRevertCommand {
         run = try await KubeRevertRun(log, from: reader, cluster)
         guard !run.items.isEmpty else {
             let lines = ["no selected object has a changed field. " + reader.coverage] + leftAlone
-            throw CommandError(v3: (lines + ["Check the selection with `etclitectl kube changed`"]).joined(separator: "\n"))
+            throw CommandError(
+                v3: (lines + ["Check the selection with `etclitectl kube changed`"]).joined(separator: "\n"))
         }
         // When "--since 10m" is repeated, it may begin after the bad change, but before its repair.
         if case .time = try invocation.moment("since"), run.active.contains(where: \.edit.undoesRevert) {
             throw CommandError(
-                v3: "this would replace values that an earlier revert has put back. To repeat that revert, use the command that "
+                v3:
+                    "this would replace values that an earlier revert has put back. To repeat that revert, use the command that "
                     + "it printed. To replace them, run: " + reader.revertCommand(for: objects))
         }
     }
@@ -160,7 +165,8 @@ struct KubeRevertCommand {
 
     private func requireTargets() throws {
         guard targets.isEmpty else { return }
-        throw CommandError(v3: "nothing was reverted, because every change is left. To revert one, run its command above")
+        throw CommandError(
+            v3: "nothing was reverted, because every change is left. To revert one, run its command above")
     }
 
     /// The end of the last line, so that "Done" does not seem to cover the changes in doubt.
@@ -186,7 +192,8 @@ struct KubeRevertCommand {
 
     private var preview: [String] {
         let heading =
-            targets.isEmpty ? "Preview: 0 to patch." : "Preview: \(pendingCount) to patch, of \(targets.map(\.key).countsText)."
+            targets.isEmpty
+            ? "Preview: 0 to patch." : "Preview: \(pendingCount) to patch, of \(targets.map(\.key).countsText)."
         let helmNote = run.items.contains { $0.status == .helm } ? [HelmRollback.conflictNote] : []
         return [[heading], itemLines, helmNote, leftAlone, [reader.coverage], gaps].flatMap { $0 }
     }
@@ -214,7 +221,8 @@ struct KubeRevertCommand {
         let created = objects.filter { $0.creation != nil && $0.deletion == nil }.map(\.key)
         let deleted = objects.filter { $0.deletion != nil }.map(\.key)
         return (created.isEmpty ? [] : ["Created in that time, and kept: \(created.countsText)."])
-            + (deleted.isEmpty ? [] : ["Deleted in that time, and left to `etclitectl kube undelete`: \(deleted.countsText)."])
+            + (deleted.isEmpty
+                ? [] : ["Deleted in that time, and left to `etclitectl kube undelete`: \(deleted.countsText)."])
     }
 
     private func say(_ lines: [String]) {

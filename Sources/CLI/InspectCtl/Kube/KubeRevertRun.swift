@@ -26,7 +26,7 @@ final class KubeRevertRun {
         mutating func fail(_ status: Status, _ problem: String) {
             self.status = status
             self.problem = problem
-         }
+        }
     }
 
     private(set) var items: [Item] = []
@@ -59,7 +59,9 @@ final class KubeRevertRun {
         for object in edited {
             guard let reason = object.leftText(command: reader.commandToRevertAnyway) else { continue }
             let edit = ObjectEdit(object)
-            if edit?.fields.isEmpty != true { items.append(Item(key: object.key, edit: edit, status: .left, problem: reason)) }
+            if edit?.fields.isEmpty != true {
+                items.append(Item(key: object.key, edit: edit, status: .left, problem: reason))
+            }
         }
     }
 
@@ -67,7 +69,8 @@ final class KubeRevertRun {
         var item = Item(key: object.key, edit: ObjectEdit(object))
         guard let edit = item.edit else {
             let key = [String(decoding: object.first.key, as: UTF8.self)].commandText
-            item.fail(.unreadable, EditedObject.unreadableText + "; `etclitectl revert \(key) --to WHEN` restores its bytes")
+            item.fail(
+                .unreadable, EditedObject.unreadableText + "; `etclitectl revert \(key) --to WHEN` restores its bytes")
             return item
         }
         let present = try await state(of: edit)
@@ -86,7 +89,9 @@ final class KubeRevertRun {
                 item.fail(.conflict, problem)
             } else if let entry = try await firstMissing(references.entries(neededBy: patches, of: item.key)) {
                 let advice = "revert that first, or add the key"
-                item.fail(.conflict, "its earlier values name a key that \(entry.object.argumentText) no longer has; \(advice)")
+                item.fail(
+                    .conflict,
+                    "its earlier values name a key that \(entry.object.argumentText) no longer has; \(advice)")
             }
         }
         return item
@@ -96,7 +101,9 @@ final class KubeRevertRun {
     private func firstMissing(_ entries: [ReferenceCheck.Entry]) async throws -> ReferenceCheck.Entry? {
         let doubtful = entries.filter { entry in !items.contains { $0.key == entry.object && $0.status == .revert } }
         let states = try await cluster.states(of: Set(doubtful.map(\.object)).map { $0.bytes(prefix: prefix) })
-        return doubtful.first { entry in states[entry.object.bytes(prefix: prefix)].map { entry.isMissing(in: $0.value) } == true }
+        return doubtful.first { entry in
+            states[entry.object.bytes(prefix: prefix)].map { entry.isMissing(in: $0.value) } == true
+        }
     }
 
     /// Returns nil if all of these objects exist, and none is being deleted.
@@ -121,7 +128,9 @@ final class KubeRevertRun {
         for (index, edit, patches) in active {
             ProgressPrinter.report("trying patches", UInt64(index), UInt64(items.count))
             guard let first = patches.values ?? patches.managers else { continue }
-            if let error = await Kubectl.patch(edit, with: first, isDryRun: true) { items[index].fail(.rejected, error) }
+            if let error = await Kubectl.patch(edit, with: first, isDryRun: true) {
+                items[index].fail(.rejected, error)
+            }
         }
     }
 
@@ -137,7 +146,8 @@ final class KubeRevertRun {
             patchRevisions[edit.key] = revision
             items[index].status = .reverted
             // The managers may have changed since the preview.
-            guard let present = try await requireReverted(index, edit), let managers = present.managers ?? patches.managers,
+            guard let present = try await requireReverted(index, edit),
+                let managers = present.managers ?? patches.managers,
                 let error = await Kubectl.patch(edit, with: managers), try await requireReverted(index, edit) != nil
             else { continue }
             items[index].fail(.rejected, "the values are back, but not their field managers: " + error)
@@ -146,7 +156,9 @@ final class KubeRevertRun {
 
     /// Marks the objects whose values are no longer the earlier ones, or name an object that is gone by now.
     func check() async throws {
-        for (index, edit, _) in active where try await requireNeededObjects(index) { _ = try await requireReverted(index, edit) }
+        for (index, edit, _) in active where try await requireNeededObjects(index) {
+            _ = try await requireReverted(index, edit)
+        }
     }
 
     func stalePods() async throws -> [StalePod] {
@@ -156,7 +168,9 @@ final class KubeRevertRun {
             let directory = ObjectKey(resource: "pods", namespace: namespace, name: "").bytes(prefix: prefix)
             try await cluster.visitKeys(KeySelection(.v3, prefix: directory)) { bytes, state in
                 let later = edits.filter { state.created <= patchRevisions[$0.key] ?? .max }
-                if let key = ObjectKey(bytes, prefix: prefix), let pod = StalePod(key, state, edits: later) { pods.append(pod) }
+                if let key = ObjectKey(bytes, prefix: prefix), let pod = StalePod(key, state, edits: later) {
+                    pods.append(pod)
+                }
             }
         }
         return pods
@@ -170,9 +184,12 @@ final class KubeRevertRun {
             items[index].fail(.conflict, ObjectEdit.Conflict.deleted.text)
             return nil
         }
-        let manager = edit.manager(in: value).flatMap { $0 == ObjectEdit.fieldManager ? nil : SafeText.escaped($0.utf8) }
+        let manager = edit.manager(in: value).flatMap {
+            $0 == ObjectEdit.fieldManager ? nil : SafeText.escaped($0.utf8)
+        }
         items[index].fail(
-            .overwritten, "\(manager ?? "a controller or a webhook") has set other values again; pause it, or correct its source")
+            .overwritten,
+            "\(manager ?? "a controller or a webhook") has set other values again; pause it, or correct its source")
         return nil
     }
 

@@ -63,7 +63,10 @@ enum Kubectl {
             lines += commands.dropLast().map { $0 + " &&" }
             lines += [last + " ||", ["fail", "Not patched: " + edit.key.argumentText].commandText]
         }
-        lines += ["echo 'Checking for \(wait.components.seconds) s that the values stay.'", "sleep \(wait.components.seconds)"]
+        lines += [
+            "echo 'Checking for \(wait.components.seconds) s that the values stay.'",
+            "sleep \(wait.components.seconds)",
+        ]
         for (edit, patches) in objects {
             lines.append(command(edit, patches.check, isDryRun: true) + " ||")
             lines.append(["fail", "Not back: " + edit.key.argumentText].commandText)

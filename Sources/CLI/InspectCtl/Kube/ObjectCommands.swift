@@ -43,7 +43,8 @@ enum ObjectCommands {
         ] + displayFlags, action: .v3(printHistory))
 
     private static func options(_ flags: ParsedFlags) -> KubernetesObject.Options {
-        KubernetesObject.Options(showsSecrets: flags.bool("show-secrets"), showsManagedFields: flags.bool("show-managed-fields"))
+        KubernetesObject.Options(
+            showsSecrets: flags.bool("show-secrets"), showsManagedFields: flags.bool("show-managed-fields"))
     }
 
     // MARK: get
@@ -61,9 +62,12 @@ enum ObjectCommands {
         }
         guard let object = KubernetesObject(state.value, modRevision: state.modified, options: options(flags)) else {
             let problem = StoredValue.isEncrypted(state.value) ? "is encrypted at rest" : "cannot be decoded"
-            throw CommandError(v3: "\(name) \(problem); `etclitectl kube undelete` and `revert` restore it byte for byte")
+            throw CommandError(
+                v3: "\(name) \(problem); `etclitectl kube undelete` and `revert` restore it byte for byte")
         }
-        if object.hidesSecrets { invocation.console.errorLine("The Secret's data is hidden. To apply it, add --show-secrets.") }
+        if object.hidesSecrets {
+            invocation.console.errorLine("The Secret's data is hidden. To apply it, add --show-secrets.")
+        }
         let living = Set(present.flatMap { ObjectMetadata($0.value)?.owners.map(\.uid) } ?? [])
         for owner in object.metadata.owners where !flags.bool("full") && !living.contains(owner.uid) {
             let name = SafeText.printable("\(owner.kind) \(owner.name)")
@@ -74,7 +78,8 @@ enum ObjectCommands {
         invocation.console.line(isJSON ? tree.indented : tree.yaml)
     }
 
-    /// Without a moment, the state is the last one, even of a deleted object. `present` is known only without `--source`.
+    /// Without a moment, the state is the last one, even of a deleted object. `present` is known only without
+    /// `--source`.
     private static func read(_ invocation: V3.Invocation, at moment: Moment?) async throws -> (
         key: [UInt8], state: KeyState?, present: KeyState?
     ) {
@@ -101,7 +106,8 @@ enum ObjectCommands {
             return (key, try await deletedState(of: key, in: history, invocation.console), nil)
         }
         let index = try await history.position(at: moment).index
-        // `index` is not after the read, and the history now reaches past the read. Without a change in between, the states are equal.
+        // `index` is not after the read, and the history now reaches past the read. Without a change in between, the
+        // states are equal.
         try await history.refresh()
         let end = await history.allWindows().first { $0.contains(index) }?.end.index ?? history.now.index
         let later = try await history.differences(of: KeySelection(.v3, KeyRange(key)), after: index, upTo: end)
@@ -111,11 +117,14 @@ enum ObjectCommands {
     }
 
     /// Reads only the last window, because a gap may hide a later object of this name.
-    private static func deletedState(of key: [UInt8], in history: any HistorySource, _ console: Console) async throws -> KeyState?
+    private static func deletedState(of key: [UInt8], in history: any HistorySource, _ console: Console) async throws
+        -> KeyState?
     {
         guard let window = await history.allWindows().last, window.end.index == history.now.index else { return nil }
         var last: KeyChange?
-        try await history.visitChanges(of: KeySelection(.v3, KeyRange(key)), after: window.start.index, upTo: window.end.index) {
+        try await history.visitChanges(
+            of: KeySelection(.v3, KeyRange(key)), after: window.start.index, upTo: window.end.index
+        ) {
             if $0.after == nil { last = $0 }
         }
         console.errorLine(
@@ -134,10 +143,12 @@ enum ObjectCommands {
         let until = try invocation.moment("until")
         let files = try invocation.fileHistory(scope: .changes(from: since, to: until))
         guard files?.isBackup != true else {
-            throw CommandError(v3: "a backup has no history; use `kube get`, or a data directory or an archive as --source")
+            throw CommandError(
+                v3: "a backup has no history; use `kube get`, or a data directory or an archive as --source")
         }
         let cluster = files == nil ? try await TargetCluster(invocation) : nil
-        let history: any HistorySource = if let files { files } else { try await invocation.historySource(target: cluster) }
+        let history: any HistorySource =
+            if let files { files } else { try await invocation.historySource(target: cluster) }
         let key = try await invocation.objectKey(history: history, cluster: cluster).bytes(
             prefix: invocation.flags.string("etcd-prefix"))
         let (start, isExact) = try await history.retainedIndex(since: since)
@@ -150,15 +161,18 @@ enum ObjectCommands {
         var count = 0
         var hiddenCount = 0
         for window in windows where window.end.index > start && window.start.index < end {
-            try await history.visitChanges(of: selection, after: max(start, window.start.index), upTo: min(end, window.end.index))
-            { change in
-                let text = isJSON ? change.objectJSON(options).line : change.objectText(options, showsStatus: showsStatus)
+            try await history.visitChanges(
+                of: selection, after: max(start, window.start.index), upTo: min(end, window.end.index)
+            ) { change in
+                let text =
+                    isJSON ? change.objectJSON(options).line : change.objectText(options, showsStatus: showsStatus)
                 if let text { console.line(text) } else { hiddenCount += 1 }
                 count += 1
             }
         }
         if hiddenCount > 0 {
-            console.errorLine("\(hiddenCount) of \(count) writes changed only the status. To see them, add --show-status.")
+            console.errorLine(
+                "\(hiddenCount) of \(count) writes changed only the status. To see them, add --show-status.")
         }
         if since != nil, isExact {
             try await history.require(after: start, upTo: end)

@@ -73,7 +73,8 @@ final class ObjectHistoryReader {
     /// Resolves `--since` and `--until`, and reads the edits between them.
     func readEdits() async throws -> EditLog {
         guard files?.isBackup != true else {
-            throw CommandError(v3: "a backup has no history; use `kube get`, or a data directory or an archive as --source")
+            throw CommandError(
+                v3: "a backup has no history; use `kube get`, or a data directory or an archive as --source")
         }
         defer { history.pause() }
         windows = await history.allWindows()
@@ -95,7 +96,9 @@ final class ObjectHistoryReader {
     func readReferenceCheck() async throws -> ReferenceCheck {
         defer { history.pause() }
         var check = ReferenceCheck(prefix: prefix)
-        try await visit(log.lastingKeys(for: selection), after: await contextStart(before: selection.after)) { check.add($0) }
+        try await visit(log.lastingKeys(for: selection), after: await contextStart(before: selection.after)) {
+            check.add($0)
+        }
         return check
     }
 
@@ -115,13 +118,17 @@ final class ObjectHistoryReader {
         guard let until = try invocation.moment("until") else { return }
         selection.upTo = try await history.index(until: until)
         selection.followsBurst = invocation.flags.given.contains("follow") && invocation.flags.bool("follow")
-        guard selection.after <= selection.upTo else { throw CommandError(v3: "--since is later than --until; exchange them") }
+        guard selection.after <= selection.upTo else {
+            throw CommandError(v3: "--since is later than --until; exchange them")
+        }
     }
 
     /// The earlier changes show the causes of the first removals, and the deletions around the selected ones.
     private func contextStart(before index: UInt64) async -> UInt64 {
         guard let window = windows.first(where: { $0.contains(index) }) else { return index }
-        guard index > window.start.index, let time = try? await history.position(at: .index(index)).time else { return index }
+        guard index > window.start.index, let time = try? await history.position(at: .index(index)).time else {
+            return index
+        }
         let earlier = max(time, 0) - Burst.maxHold.components.seconds * 1_000_000_000
         guard earlier > window.start.time, let found = try? await history.position(at: .time(earlier)) else {
             return window.start.index
@@ -129,7 +136,9 @@ final class ObjectHistoryReader {
         return min(found.index, index)
     }
 
-    private func visit(_ selections: [KeySelection], after start: UInt64, upTo end: UInt64 = .max, _ body: (KeyChange) -> Void)
+    private func visit(
+        _ selections: [KeySelection], after start: UInt64, upTo end: UInt64 = .max, _ body: (KeyChange) -> Void
+    )
         async throws
     {
         for window in windows where max(window.start.index, start) < min(window.end.index, end) {
@@ -145,7 +154,9 @@ final class ObjectHistoryReader {
         defer { history.pause() }
         guard var accident = Accident(log, selection: selection) else { return nil }
         for change in earlier?.changes ?? [] { accident.add(change) }
-        for (keys, start, end) in accident.reads { try await visit([keys], after: start, upTo: end) { accident.add($0) } }
+        for (keys, start, end) in accident.reads {
+            try await visit([keys], after: start, upTo: end) { accident.add($0) }
+        }
         return accident
     }
 
@@ -202,11 +213,14 @@ final class ObjectHistoryReader {
         var searched = windows.filter { $0.end.index >= selection.after }
         if let searchStart, !searched.isEmpty { searched[0].start = searchStart }
         let name = files.map { SafeText.printable($0.path) } ?? "the cluster's history"
-        var sentences = [searched.isEmpty ? "There is no history in \(name)." : "Searched \(name) from \(searched.text)."]
+        var sentences = [
+            searched.isEmpty ? "There is no history in \(name)." : "Searched \(name) from \(searched.text)."
+        ]
         if !isStartRetained { sentences.append("The history does not reach back to --since.") }
         if let files {
             sentences.append(
-                files.isRunning ? "Later changes are not recorded yet." : "It ends there, so later changes are unknown.")
+                files.isRunning ? "Later changes are not recorded yet." : "It ends there, so later changes are unknown."
+            )
         }
         if history.isFiltered { sentences.append("Objects that you may not read are left out.") }
         return sentences.joined(separator: " ")
@@ -221,10 +235,13 @@ final class ObjectHistoryReader {
         let flags = invocation.flags
         let filters = keepingFilters && selection.object == nil ? ["namespace", "selector"] : []
         var words = ["etclitectl", "kube", verb] + arguments
-        for name in filters + ["source", "timeline", "etcd-prefix", "cacert", "cert", "key"] where flags.given.contains(name) {
+        for name in filters + ["source", "timeline", "etcd-prefix", "cacert", "cert", "key"]
+        where flags.given.contains(name) {
             words += ["--" + name, flags.string(name)]
         }
-        if flags.given.contains("endpoints") { words += ["--endpoints", flags.list("endpoints").joined(separator: ",")] }
+        if flags.given.contains("endpoints") {
+            words += ["--endpoints", flags.list("endpoints").joined(separator: ",")]
+        }
         return words.commandText
     }
 }

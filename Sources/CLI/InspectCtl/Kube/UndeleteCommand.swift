@@ -21,7 +21,9 @@ final class UndeleteCommand {
         examples: ["-n shop --since '10m ago' --dry-run", "deployment web -n shop"],
         flags: [
             Flag("since", kind: .string(), usage: "undo the deletions that began after <when>"),
-            Flag("until", kind: .string(), usage: "undo only those that began up to <when>; of a named object, the last of them"),
+            Flag(
+                "until", kind: .string(),
+                usage: "undo only those that began up to <when>; of a named object, the last of them"),
             KubeCommands.selectorFlag,
             Flag("follow", kind: .bool, usage: "also undo the rest of a burst that was still going on at --until"),
             Flag(
@@ -35,7 +37,8 @@ final class UndeleteCommand {
                 "wait", kind: .duration(default: 40_000_000_000, text: "40s", allowsDays: true),
                 usage: "how long the objects must stay; the next Pod may take three times as long"),
             Flag(
-                "plan", kind: .string(), usage: "the file of an unfinished undelete, in case the history has lost the deletions"),
+                "plan", kind: .string(),
+                usage: "the file of an unfinished undelete, in case the history has lost the deletions"),
             Flag("dry-run", kind: .bool, usage: "show the preview, and write nothing"),
             Flag("yes", "y", kind: .bool, usage: "do not ask"), FileHistory.otherClusterFlag,
         ], action: .v3(run))
@@ -61,10 +64,13 @@ final class UndeleteCommand {
     }
     private var report: UndeleteReport {
         UndeleteReport(
-            accident: accident, reader: reader, run: run, isForTerminal: isJSON ? console.isErrorTerminal : console.isTerminal)
+            accident: accident, reader: reader, run: run,
+            isForTerminal: isJSON ? console.isErrorTerminal : console.isTerminal)
     }
 
-    @Sendable static func run(_ invocation: V3.Invocation) async throws { try await UndeleteCommand(invocation).execute() }
+    @Sendable static func run(_ invocation: V3.Invocation) async throws {
+        try await UndeleteCommand(invocation).execute()
+    }
 
     private init(_ invocation: V3.Invocation) async throws {
         let flags = invocation.flags
@@ -109,11 +115,13 @@ final class UndeleteCommand {
         -> Accident
     {
         // The history is preferred, because it also knows what was deleted since.
-        if let saved, (try? await reader.history.require(after: saved.header.to.index, upTo: saved.header.index)) == nil {
+        if let saved, (try? await reader.history.require(after: saved.header.to.index, upTo: saved.header.index)) == nil
+        {
             let changes = try await saved.changes()
             if let found = reader.accident(from: changes, after: saved.header.to.index, upTo: saved.header.index) {
                 console.errorLine(
-                    "Warning: the history has lost these deletions. They are read from --plan, which knows of no later one.")
+                    "Warning: the history has lost these deletions. They are read from --plan, which knows of no later one."
+                )
                 return found
             }
         }
@@ -132,7 +140,9 @@ final class UndeleteCommand {
         }
         if let object, found.deletions[0].root.node.isDerived {
             throw CommandError(
-                v3: "\(object.argumentText) is made by a controller, which replaces it; undelete its owner if that is gone")
+                v3:
+                    "\(object.argumentText) is made by a controller, which replaces it; undelete its owner if that is gone"
+            )
         }
         return found
     }
@@ -194,7 +204,8 @@ final class UndeleteCommand {
             let probed = absent.filter {
                 $0.change.index <= last && ($0.key == reader.selection.object || $0.key.resource == "secrets")
             }
-            let successors = await cluster.created(among: probed.map(\.change.key), after: gap.start.revision, upTo: gap.end)
+            let successors = await cluster.created(
+                among: probed.map(\.change.key), after: gap.start.revision, upTo: gap.end)
             let isNamed = backup != nil || reader.isEndPinned && gap.start.index >= reader.selection.upTo
             var remedy = commandLine(for: earlier)
             if let key = successors?.first, !(isNamed && flags.bool("force")) {
@@ -213,13 +224,16 @@ final class UndeleteCommand {
                 "\(lack), so the deletion that you mean may be a later one. Nothing was written.", reader.coverage,
                 "Before that point, it has:",
             ]
-            let advice = ["For a later deletion, give a --source that has it, or a backup from just before it.", remedy]
+            let advice = [
+                "For a later deletion, give a --source that has it, or a backup from just before it.", remedy,
+            ]
             throw CommandError(v3: (lines + earlier.lines + advice).joined(separator: "\n"))
         }
         return warnings
     }
 
-    /// Asks about the writes that no question has covered, and saves their old values. Returns false if the user declines.
+    /// Asks about the writes that no question has covered, and saves their old values. Returns false if the user
+    /// declines.
     private func confirmNewWrites() async throws -> Bool {
         let wanted = run.plan.items.filter(\.verdict.isPending).map(\.key) + run.repairs.flatMap(\.key.containers)
         let new = Set(wanted).subtracting(offered)
@@ -270,13 +284,17 @@ final class UndeleteCommand {
                     try? await reader.catchUp(with: run.revisions[0] - 1)
                     continue
                 }
-                if run.plan.missing.contains(where: { $0.verdict == .deletedAgain && run.state.written.contains($0.key) }) {
+                if run.plan.missing.contains(where: {
+                    $0.verdict == .deletedAgain && run.state.written.contains($0.key)
+                }) {
                     return
                 }
                 let shortfalls = run.shortfalls.filter { !$0.hasFailed && !$0.lacksVolume }
                 let delayed = run.plan.items.filter { $0.verdict == .awaitsCleanup }.map(\.key)
-                let pending = delayed + run.plan.items.filter { $0.verdict == .stopping }.map(\.key) + run.repairs.map(\.key)
-                if schedule.isOver(missingPods: shortfalls.map(\.deficit).reduce(pending.count, +), at: now), !isFollowing,
+                let pending =
+                    delayed + run.plan.items.filter { $0.verdict == .stopping }.map(\.key) + run.repairs.map(\.key)
+                if schedule.isOver(missingPods: shortfalls.map(\.deficit).reduce(pending.count, +), at: now),
+                    !isFollowing,
                     delayed.isEmpty
                 {
                     return

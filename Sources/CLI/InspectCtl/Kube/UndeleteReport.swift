@@ -40,7 +40,8 @@ struct UndeleteReport {
 
     var neighbours: [String] {
         guard !accident.neighbours.isEmpty else { return [] }
-        let command = reader.undeleteCommand((accident.deletions + accident.neighbours).arguments, keepingFilters: false)
+        let command = reader.undeleteCommand(
+            (accident.deletions + accident.neighbours).arguments, keepingFilters: false)
         return ["Warning: this leaves out \(accident.neighbours.keys.countsText), deleted at about the same time:"]
             + accident.neighbours.lines + ["  To undo them too: " + command]
     }
@@ -57,7 +58,8 @@ struct UndeleteReport {
         if !isWindow, let root = accident.deletions.first?.root, root.node.metadata == nil, root.key.isContainer,
             accident.objectCount == 1
         {
-            doubts.append("the start of this deletion is encrypted, so the contents are not found. Select them with --since.")
+            doubts.append(
+                "the start of this deletion is encrypted, so the contents are not found. Select them with --since.")
         }
         for gap in reader.gaps(upTo: revision) {
             let begun = accident.deletions.filter { $0.root.change.index <= gap.start.index }

@@ -8,11 +8,13 @@ import StorageFiles
 
 /// Compares the plan of an undelete with the cluster, and writes it with the guarded writer of `revert`.
 final class UndeleteRun {
-    /// kube-apiserver must serve a CRD before the garbage collector asks for its objects, which does not show in the store.
+    /// kube-apiserver must serve a CRD before the garbage collector asks for its objects, which does not show in the
+    /// store.
     private static let definitionPause = Duration.seconds(5)
     /// For the garbage collector and the Deployment controller to notice the restored objects.
     private static let wavePause = Duration.seconds(3)
-    /// Once the Job controller has ended a Job, it ignores that Job until it has read the end back, a second or more later.
+    /// Once the Job controller has ended a Job, it ignores that Job until it has read the end back, a second or more
+    /// later.
     private static let resetPause = Duration.seconds(5)
     /// A terminating object changes often, so its guard may fail a few times.
     private static let maxAttempts = 5
@@ -41,7 +43,10 @@ final class UndeleteRun {
         }
     }
 
-    init(_ accident: Accident, from log: DeletionLog, _ cluster: TargetCluster, options: UndeletePlan.Options, console: Console)
+    init(
+        _ accident: Accident, from log: DeletionLog, _ cluster: TargetCluster, options: UndeletePlan.Options,
+        console: Console
+    )
         async throws
     {
         self.cluster = cluster
@@ -70,7 +75,8 @@ final class UndeleteRun {
         var crds: [ObjectKey] = []
         if !groups.isEmpty {
             try await cluster.visitKeys(selection(ObjectKey(crd: "")), withValues: false) { bytes, _ in
-                if let key = ObjectKey(bytes, prefix: prefix), groups.contains(where: { key.name.hasSuffix(".\($0)") }) {
+                if let key = ObjectKey(bytes, prefix: prefix), groups.contains(where: { key.name.hasSuffix(".\($0)") })
+                {
                     crds.append(key)
                 }
             }
@@ -108,7 +114,8 @@ final class UndeleteRun {
             }
         }
         // Pods that the user may not read count as missing.
-        do { try await list(workloads.directoriesToRead) } catch V3.CallError.rejected(_, TargetCluster.deniedMessage) {}
+        do { try await list(workloads.directoriesToRead) } catch V3.CallError.rejected(_, TargetCluster.deniedMessage) {
+        }
         try await list(plan.rivalPrefixes { found[$0] == nil })
         let now = Int64(Date().timeIntervalSince1970 * 1e9)
         state.update(found, at: now)
@@ -117,12 +124,15 @@ final class UndeleteRun {
         plan.compare(with: state)
     }
 
-    private func selection(_ directory: ObjectKey) -> KeySelection { KeySelection(.v3, prefix: directory.bytes(prefix: prefix)) }
+    private func selection(_ directory: ObjectKey) -> KeySelection {
+        KeySelection(.v3, prefix: directory.bytes(prefix: prefix))
+    }
 
     private func states(of keys: [ObjectKey]) async throws -> [ObjectKey: KeyState] {
         let bytes = keys.map { $0.bytes(prefix: prefix) }
         let found = try await cluster.states(of: bytes)
-        return Dictionary(uniqueKeysWithValues: zip(keys, bytes).compactMap { key, bytes in found[bytes].map { (key, $0) } })
+        return Dictionary(
+            uniqueKeysWithValues: zip(keys, bytes).compactMap { key, bytes in found[bytes].map { (key, $0) } })
     }
 
     // MARK: Writing
@@ -141,7 +151,8 @@ final class UndeleteRun {
         let waves = plan.waves
         // Helm may be waiting for a hook, and remove the release afterwards.
         let releases = plan.items.filter {
-            $0.key.isHelmRelease && ($0.verdict == .rescue || $0.verdict == .present && state.provisional.contains($0.key))
+            $0.key.isHelmRelease
+                && ($0.verdict == .rescue || $0.verdict == .present && state.provisional.contains($0.key))
         }
         var pause = Duration.zero
         for wave in 0...(waves.max() ?? 0) {
@@ -217,9 +228,12 @@ final class UndeleteRun {
             failuresSeen[job.state.modified] = seen
             if job.hasFailed, .now < seen + Self.resetPause { return }
             state.written.formUnion(
-                try await commit([[RevertStep(key: job.key.bytes(prefix: prefix), current: job.state, target: target)]]))
+                try await commit([[RevertStep(key: job.key.bytes(prefix: prefix), current: job.state, target: target)]])
+            )
         case .wake(let controller, let count):
-            let pods = (0..<count).map { _ in WorkloadCheck.placeholder(for: controller, uid: UUID().uuidString.lowercased()) }
+            let pods = (0..<count).map { _ in
+                WorkloadCheck.placeholder(for: controller, uid: UUID().uuidString.lowercased())
+            }
             let steps = pods.map {
                 RevertStep(
                     key: $0.key.bytes(prefix: prefix),

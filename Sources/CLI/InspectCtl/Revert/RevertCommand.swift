@@ -9,7 +9,8 @@ import Recovery
 /// `etclitectl revert`: shows a preview, asks, and undoes changes. See "Undoing changes" in docs/history.md.
 final class RevertCommand {
     static let command = Command(
-        name: "revert", usage: "Undoes the changes to the keys with a prefix", argumentsUsage: "[options] <prefix> --to <when>",
+        name: "revert", usage: "Undoes the changes to the keys with a prefix",
+        argumentsUsage: "[options] <prefix> --to <when>",
         description: """
             Undoes the changes made after --to and up to --until. Shows a preview, asks, and then writes ordinary guarded changes.
 
@@ -24,14 +25,23 @@ final class RevertCommand {
         examples: ["/config/ --to '10m ago' --dry-run", "/config/colour --exact --to @567"],
         flags: [
             Flag("to", kind: .string(), usage: "the moment to go back to (required, unless --source is a backup)"),
-            Flag("until", kind: .string(), usage: "undo only the changes up to this moment (default: the moment of the preview)"),
+            Flag(
+                "until", kind: .string(),
+                usage: "undo only the changes up to this moment (default: the moment of the preview)"),
             Flag("deleted-only", kind: .bool, usage: "only bring back keys that are absent now"),
-            Flag("force", kind: .bool, usage: "also overwrite keys that changed after --until, and change the keys of locks"),
-            Flag("force-until", kind: .string(), usage: "like --force, but keep the keys that changed after this moment"),
-            Flag("restore-expired", kind: .bool, usage: "restore keys whose lease or TTL has ended, without a lease or TTL"),
+            Flag(
+                "force", kind: .bool,
+                usage: "also overwrite keys that changed after --until, and change the keys of locks"),
+            Flag(
+                "force-until", kind: .string(), usage: "like --force, but keep the keys that changed after this moment"),
+            Flag(
+                "restore-expired", kind: .bool,
+                usage: "restore keys whose lease or TTL has ended, without a lease or TTL"),
             Flag("exact", kind: .bool, usage: "revert only the key with exactly this name"),
             Flag("prefix", kind: .bool, usage: "revert the keys with this prefix (the default)"),
-            Flag("plan", kind: .string(), usage: "read the old values from this file, which an unfinished revert has left"),
+            Flag(
+                "plan", kind: .string(),
+                usage: "read the old values from this file, which an unfinished revert has left"),
             Flag("dry-run", kind: .bool, usage: "show the preview, and write nothing"),
             Flag("yes", "y", kind: .bool, usage: "do not ask"),
             Flag("v2", kind: .bool, usage: "revert a node of the v2 key tree and its descendants"),
@@ -56,7 +66,9 @@ final class RevertCommand {
         let connection = cluster.connection
         switch command.history.space {
         case .v3:
-            try await command.requireMatch { try await !cluster.page(of: $0, limit: 1, withValues: false).found.isEmpty }
+            try await command.requireMatch {
+                try await !cluster.page(of: $0, limit: 1, withValues: false).found.isEmpty
+            }
             try await command.run { V3RevertWriter(cluster, restoresExpired: command.pass.options.restoresExpired) }
         case .v2:
             let options = try GlobalOptions(
@@ -116,7 +128,9 @@ final class RevertCommand {
         let source = RevertSource(history: history, keys: keys, to: start.index, until: end.index, present: present)
         if let plan, plan.header.subject != source.subject || to != .index(start.index) || until != .index(end.index) {
             throw CommandError(
-                v3: "\(plan.path) is for another cluster, prefix, --source, --to or --until; run the command as it was printed")
+                v3:
+                    "\(plan.path) is for another cluster, prefix, --source, --to or --until; run the command as it was printed"
+            )
         }
         self.invocation = invocation
         self.to = start
@@ -143,7 +157,8 @@ final class RevertCommand {
             changesLocks: flags.bool("force") || forceUntil != nil)
         switch (forceUntil, source.present) {
         case (nil, let present): options.lastOverwritableRevision = flags.bool("force") ? present?.revision ?? 0 : 0
-        case (.revision(let revision)?, let present?): options.lastOverwritableRevision = min(revision, present.revision)
+        case (.revision(let revision)?, let present?):
+            options.lastOverwritableRevision = min(revision, present.revision)
         case (_?, _?):
             throw CommandError(usage: "with --source, give --force-until as a revision of the cluster, such as @567")
         // The history may have lost the index since the plan was saved.
@@ -155,12 +170,15 @@ final class RevertCommand {
 
     /// Rejects a misspelt prefix, for which "nothing to write" would read as "nothing was lost".
     private func requireMatch(_ exists: (KeySelection) async throws -> Bool) async throws {
-        guard plan == nil, try await !pass.source.hasAnyChange(), !history.isFiltered, try await !exists(pass.source.keys) else {
+        guard plan == nil, try await !pass.source.hasAnyChange(), !history.isFiltered,
+            try await !exists(pass.source.keys)
+        else {
             return
         }
         let key = KeyFormat.format(KeyFormat.parse(flags.arguments[0]))
         let isLive = pass.source.present == nil
-        let past = isLive ? "its retained history" : pass.source.isBackup ? "the backup" : "the changes read from --source"
+        let past =
+            isLive ? "its retained history" : pass.source.isBackup ? "the backup" : "the changes read from --source"
         throw CommandError(
             v3: "\(key) matches no \(history.space.name) key in the cluster or in \(past); check its spelling."
                 + (isLive && history.space == .v3 ? " For the v2 key tree, add --v2." : ""))
@@ -215,14 +233,17 @@ final class RevertCommand {
         guard pass.source.liveHistory != nil else {
             if let first = revisions.first, let last = revisions.last {
                 console.line(
-                    first == last ? "It wrote revision \(first)." : "Its writes lie in the revisions \(first) to \(last).")
+                    first == last
+                        ? "It wrote revision \(first)." : "Its writes lie in the revisions \(first) to \(last).")
             }
             return
         }
         guard let ranges = try? await pass.source.undoRanges(of: revisions) else {
             return console.line("The history does not show all of its writes, so there is no command for undoing it.")
         }
-        if ranges.count > 1 { console.line("Other clients wrote in between, so undoing it takes \(ranges.count) commands.") }
+        if ranges.count > 1 {
+            console.line("Other clients wrote in between, so undoing it takes \(ranges.count) commands.")
+        }
         for range in ranges.reversed() {
             console.line("To undo it, run: " + commandLine(to: range.to, until: range.until, given("v2", "exact")))
         }
@@ -238,7 +259,9 @@ final class RevertCommand {
                 try await history.require(after: to.index, upTo: history.now.index)
             } catch { isNeeded = true }
         }
-        if isNeeded || !plan.remove() { console.errorLine("The old values stay in \(plan.path). Remove it when you are done.") }
+        if isNeeded || !plan.remove() {
+            console.errorLine("The old values stay in \(plan.path). Remove it when you are done.")
+        }
     }
 
     private func printPreview(_ writer: inout some RevertWriter, toStandardError: Bool) async throws -> RevertReport {
@@ -252,17 +275,21 @@ final class RevertCommand {
         try await pass.preview(plan, &writer, report: report)
         for line in report.shortPreview.lines { print(line + "\n") }
         print(
-            (report[.planned] == 0 ? "Nothing to write" : "Preview") + (report.summary.isEmpty ? "" : ": ") + report.summary
+            (report[.planned] == 0 ? "Nothing to write" : "Preview") + (report.summary.isEmpty ? "" : ": ")
+                + report.summary
                 + ".\n")
         if report.summary.isEmpty, pass.source.liveHistory?.space == .v3 { print("For the v2 key tree, add --v2.\n") }
         if report[.expired] > 0 {
             print(
-                "Expired keys were meant to vanish, and may be locks. --restore-expired restores them without a lease or TTL.\n")
+                "Expired keys were meant to vanish, and may be locks. --restore-expired restores them without a lease or TTL.\n"
+            )
         }
         if history.isFiltered { print("Keys that you may not read are left out.\n") }
         // The commands that this one prints have two indexes.
         let isPasted = if case .index = try invocation.moment("until") { true } else { false }
-        if !isPasted, let note = try invocation.moment("to")?.indexNote(at: to, in: history.space) { print(note + "\n") }
+        if !isPasted, let note = try invocation.moment("to")?.indexNote(at: to, in: history.space) {
+            print(note + "\n")
+        }
         return report
     }
 
@@ -270,11 +297,15 @@ final class RevertCommand {
     private func printJSON(_ report: RevertReport? = nil, _ body: (RevertReport) async throws -> Void) async throws {
         let report = report ?? RevertReport(.json, print: console.out)
         let head: JSONValue = [
-            "api": history.space.name, "to": to, "until": until, "dryRun": flags.bool("dry-run"), "command": resumeCommand,
+            "api": history.space.name, "to": to, "until": until, "dryRun": flags.bool("dry-run"),
+            "command": resumeCommand,
         ]
         console.out(head.line.dropLast() + #","keys":["#)
         var isFinished = false
-        defer { console.line(#"],"counts":\#(report.json.line),"filtered":\#(history.isFiltered),"finished":\#(isFinished)}"#) }
+        defer {
+            console.line(
+                #"],"counts":\#(report.json.line),"filtered":\#(history.isFiltered),"finished":\#(isFinished)}"#)
+        }
         try await body(report)
         isFinished = true
     }
@@ -282,7 +313,8 @@ final class RevertCommand {
     private func requireComplete(_ report: RevertReport) throws(CommandError) {
         if report[.tooLarge] > 0 {
             throw CommandError(
-                v3: "\(Self.count(report[.tooLarge], "key")) did not fit in a request; raise --max-request-bytes on the members, "
+                v3:
+                    "\(Self.count(report[.tooLarge], "key")) did not fit in a request; raise --max-request-bytes on the members, "
                     + "then run: \(resumeCommand)")
         }
         guard report[.conflict] > 0 else { return }
@@ -297,7 +329,8 @@ final class RevertCommand {
 
     private func interruption(_ error: any Error, after report: RevertReport) -> CommandError {
         let reason =
-            (error as? HistoryError)?.message ?? (error as? CommandError)?.text.replacing("Error: ", with: "") ?? "\(error)"
+            (error as? HistoryError)?.message ?? (error as? CommandError)?.text.replacing("Error: ", with: "")
+            ?? "\(error)"
         return CommandError(
             v3: "\(reason.split(separator: "\n").joined(separator: "; "))\nThe revert stopped after "
                 + "\(Self.count(report[.written], "key")); a request that timed out may have been applied too. "
@@ -320,7 +353,9 @@ final class RevertCommand {
     }
 
     private func commandLine(to: UInt64, until: UInt64, _ options: [String]) -> String {
-        let named = ["source", "timeline", "etcd-prefix"].filter(flags.given.contains).flatMap { ["--" + $0, flags.string($0)] }
+        let named = ["source", "timeline", "etcd-prefix"].filter(flags.given.contains).flatMap {
+            ["--" + $0, flags.string($0)]
+        }
         let endpoints = pass.cluster.client.endpoints.map(\.text).joined(separator: ",")
         let words =
             ["etclitectl", "revert", "--endpoints", endpoints, "--to", "\(to)", "--until", "\(until)"] + named + options

@@ -29,15 +29,20 @@ struct RevertPass {
         _ plan: RevertPlan?, _ writer: inout Writer, _ body: (RevertStep, inout Writer) async throws -> Void
     ) async throws {
         let lost = if let plan { plan.lostDirectories } else { try await source.lostDirectories() }
-        if !lost.isComplete { warn("a parent directory that you may not read, if it is gone, is created again without its TTL") }
+        if !lost.isComplete {
+            warn("a parent directory that you may not read, if it is gone, is created again without its TTL")
+        }
         var planner = RevertPlanner(options, lost: lost)
         var objects = RevertedObjects(prefix: kubernetesPrefix)
         func visit(_ page: RevertPage) async throws {
             var page = page
             if let plan, try await !source.update(&page, since: plan.header.index) {
-                warn("the history no longer reaches back to the plan; a key that was created and deleted again since is restored")
+                warn(
+                    "the history no longer reaches back to the plan; a key that was created and deleted again since is restored"
+                )
             }
-            let leases = try await writer.liveLeases(among: Set(page.undone.compactMap(\.before?.lease)).subtracting([0]))
+            let leases = try await writer.liveLeases(
+                among: Set(page.undone.compactMap(\.before?.lease)).subtracting([0]))
             for undone in page.undone {
                 for step in planner.add(undone, later: page.later[undone.key], liveLeases: leases, now: source.ttlNow) {
                     if source.keys.space == .v3, objects.add(step) { continue }
@@ -45,7 +50,11 @@ struct RevertPass {
                 }
             }
         }
-        if let plan { try await plan.visitPages(in: source.keys.space, visit) } else { try await source.visitPages(visit) }
+        if let plan {
+            try await plan.visitPages(in: source.keys.space, visit)
+        } else {
+            try await source.visitPages(visit)
+        }
         source.history.pause()
         let warning = try await objects.terminationWarning(in: cluster)
         for step in planner.finish() + objects.orderedSteps { try await body(step, &writer) }

@@ -7,8 +7,8 @@ import StorageFiles
 
 /// A private file with all that a revert needs from the history, including the old values.
 ///
-/// The revert's own writes can push those values out of the history, so the file is complete and synced before the first write.
-/// It has one JSON value per line: the header, the pages, and `end`.
+/// The revert's own writes can push those values out of the history, so the file is complete and synced before the
+/// first write. It has one JSON value per line: the header, the pages, and `end`.
 final class RevertPlan {
     /// Identifies a revert, so that a plan is not applied to another cluster or with other arguments.
     struct Subject: Codable, Equatable {
@@ -51,7 +51,8 @@ final class RevertPlan {
     init?(path: String) throws(CommandError) {
         guard let file = fopen(path, "re") else {
             if errno == ENOENT { return nil }
-            throw CommandError(v3: "cannot open \(path): \(String(cString: strerror(errno))); run this as the user who made it")
+            throw CommandError(
+                v3: "cannot open \(path): \(String(cString: strerror(errno))); run this as the user who made it")
         }
         // Anyone can create a file under the name of a finished plan.
         var status = stat()
@@ -86,7 +87,8 @@ final class RevertPlan {
         let path = "\(directory)/etclite-revert-\(String(UInt64.random(in: 0...UInt64.max), radix: 16))"
         func failure() -> CommandError {
             CommandError(
-                v3: "cannot save the old values in \(directory): \(String(cString: strerror(errno))). Nothing was written; "
+                v3:
+                    "cannot save the old values in \(directory): \(String(cString: strerror(errno))). Nothing was written; "
                     + "set TMPDIR to a writable directory with enough space")
         }
         let descriptor = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
@@ -99,10 +101,13 @@ final class RevertPlan {
             try writeLine(Array(Inspect.encode(header)))
             try await pages { page in
                 let undone = Inspect.Differences(DifferencePage(differences: page.undone), isFiltered: false)
-                try writeLine(Array(Inspect.encode(Page(undone: undone, later: page.later.values.map { Inspect.Change($0) }))))
+                try writeLine(
+                    Array(Inspect.encode(Page(undone: undone, later: page.later.values.map { Inspect.Change($0) }))))
             }
             try writeLine(end)
-            guard fflush(file) == 0, fsync(descriptor) == 0, let plan = try RevertPlan(path: path) else { throw failure() }
+            guard fflush(file) == 0, fsync(descriptor) == 0, let plan = try RevertPlan(path: path) else {
+                throw failure()
+            }
             try FileOperations.synchronizeName(of: path)
             return plan
         } catch {

@@ -2,8 +2,9 @@ import History
 
 /// Decides what `revert` does to each changed key, and in which order. Performs no I/O.
 ///
-/// Keys are added in key order, which puts a v2 directory before its descendants. That is the order for creating them. The removal
-/// of a directory is held back until its descendants have passed. Memory is therefore bounded by the nesting of the keys.
+/// Keys are added in key order, which puts a v2 directory before its descendants. That is the order for creating them.
+/// The removal of a directory is held back until its descendants have passed. Memory is therefore bounded by the
+/// nesting of the keys.
 struct RevertPlanner {
     struct Options: Equatable, Sendable {
         /// Changes after this log index are conflicts. It is `--until`, or later with `--force`.
@@ -28,7 +29,7 @@ struct RevertPlanner {
     init(_ options: Options, lost: LostDirectories = LostDirectories()) {
         self.options = options
         self.lost = lost
-     }
+    }
 
     /// Returns the steps that are due, in order.
     ///
@@ -49,7 +50,8 @@ struct RevertPlanner {
             undone.before?.expiration = end
         }
         let hasExpired =
-            undone.before.map { $0.lease != 0 && !liveLeases.contains($0.lease) || $0.expiration ?? .max <= now } ?? false
+            undone.before.map { $0.lease != 0 && !liveLeases.contains($0.lease) || $0.expiration ?? .max <= now }
+            ?? false
         guard let step = makeStep(undone, later: later, hasExpired: hasExpired) else { return due }
         if Self.isDeferred(step) || step.target?.isDirectory == true { openDirectories.append(step) }
         return Self.isDeferred(step) ? due : due + [step]
@@ -100,16 +102,16 @@ struct RevertPlanner {
         return step
     }
 
-    /// Replacing a v2 file by a directory, or the reverse, takes two writes. A run that was interrupted between them has
-    /// removed the node, which must not count as a conflict.
+    /// Replacing a v2 file by a directory, or the reverse, takes two writes. A run that was interrupted between them
+    /// has removed the node, which must not count as a conflict.
     private func isHalfReplaced(_ undone: KeyDifference, _ later: KeyChange) -> Bool {
         guard let target = undone.before, let replaced = undone.after else { return false }
         return replaced.isDirectory != target.isDirectory && later.before == replaced && later.after == nil
     }
 }
 
-/// The v2 directories with a TTL that existed at `--to` and are gone. Writing a node would create them again without one, so a
-/// node that was meant to vanish with its directory would stay forever.
+/// The v2 directories with a TTL that existed at `--to` and are gone. Writing a node would create them again without
+/// one, so a node that was meant to vanish with its directory would stay forever.
 struct LostDirectories {
     /// On the TTL clock, by path.
     var expirations: [[UInt8]: Int64] = [:]
@@ -118,7 +120,9 @@ struct LostDirectories {
 
     /// - Parameter difference: A node's changes from `--to` up to the present.
     mutating func add(_ difference: KeyDifference) {
-        guard let before = difference.before, before.isDirectory, difference.after?.created != before.created else { return }
+        guard let before = difference.before, before.isDirectory, difference.after?.created != before.created else {
+            return
+        }
         expirations[difference.key] = difference.last.action == .expire ? 0 : before.expiration
     }
 

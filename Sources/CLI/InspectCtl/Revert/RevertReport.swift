@@ -41,7 +41,8 @@ final class RevertReport {
         switch form {
         case .preview: if step.status != .alreadyReverted { print(step.text + "\n") }
         case .shortPreview: addToShortPreview(step)
-        case .result: if !isExpected, step.status != .written, step.status != .alreadyReverted { print(step.text + "\n") }
+        case .result:
+            if !isExpected, step.status != .written, step.status != .alreadyReverted { print(step.text + "\n") }
         case .json: print((counts.isEmpty ? "" : ",") + step.json.line)
         }
         counts[step.status, default: 0] += 1
@@ -57,7 +58,8 @@ final class RevertReport {
         case .conflict where self[.conflict] >= ShortPreview.maxListed:
             shortPreview.add("leave alone as further conflicts", key: step.key, lines: [step.text])
         case .planned where step.laterChange == nil && !step.isLock:
-            shortPreview.add(step.action + (step.losesExpiry ? " without a lease or TTL" : ""), key: step.key, lines: [step.text])
+            shortPreview.add(
+                step.action + (step.losesExpiry ? " without a lease or TTL" : ""), key: step.key, lines: [step.text])
         case .planned, .written, .conflict, .tooLarge, .lock: shortPreview.addWarning([step.text])
         }
     }
@@ -67,7 +69,8 @@ final class RevertReport {
         let verbs = [("restore", "restored"), ("change", "changed"), ("remove", "removed")]
         var parts = verbs.map { verb, past in (actions[verb] ?? 0, form == .result ? past : "to \(verb)") }
         parts += [
-            (self[.alreadyReverted], "already reverted"), (self[.conflict], self[.conflict] == 1 ? "conflict" : "conflicts"),
+            (self[.alreadyReverted], "already reverted"),
+            (self[.conflict], self[.conflict] == 1 ? "conflict" : "conflicts"),
             (self[.expired], "skipped as expired"), (self[.tooLarge], "too large"), (self[.lock], "skipped as locks"),
         ]
         return parts.filter { $0.0 > 0 }.map { "\($0) \($1)" }.joined(separator: ", ")
@@ -82,8 +85,11 @@ extension RevertStep {
     var text: String {
         let transition = Transition(from: current, to: target).summary
         let later = laterChange.map { change in
-            guard change.index != 0 else { return change.after == nil ? "delete" : "put at revision \(change.revision)" }
-            return "\(change.action.name) by \(change.author) at \(TimeText.seconds(change.time)), index \(change.index)"
+            guard change.index != 0 else {
+                return change.after == nil ? "delete" : "put at revision \(change.revision)"
+            }
+            return
+                "\(change.action.name) by \(change.author) at \(TimeText.seconds(change.time)), index \(change.index)"
         }
         let (label, detail): (String, String)
         switch status {
@@ -96,13 +102,16 @@ extension RevertStep {
             label = action
             detail = ([transition] + notes.compactMap { $0 }).joined(separator: "; ")
         case .conflict:
-            let reason = removesDirectory ? "the directory is not empty, or has changed" : "it or its parent has changed"
+            let reason =
+                removesDirectory ? "the directory is not empty, or has changed" : "it or its parent has changed"
             label = "conflict"
             detail = "left alone: " + (later.map { "changed later (\($0))" } ?? reason)
         case .expired:
             let lease = target?.lease ?? 0
             label = "skip"
-            detail = lease == 0 ? "its TTL, or that of its directory, has run out" : "its lease \(GoFormat.lease(lease)) is gone"
+            detail =
+                lease == 0
+                ? "its TTL, or that of its directory, has run out" : "its lease \(GoFormat.lease(lease)) is gone"
         case .lock:
             label = "skip"
             detail = "it belongs to a lock or an election; only --force changes it"
@@ -116,12 +125,14 @@ extension RevertStep {
     fileprivate var json: JSONValue {
         let later = laterChange.map { change -> JSONValue in
             [
-                "index": change.index, "time": TimeText.json(change.time), "user": change.user.map { JSONValue.string($0) },
+                "index": change.index, "time": TimeText.json(change.time),
+                "user": change.user.map { JSONValue.string($0) },
                 "client": JSONValue.string(change.client), "action": change.action.name,
             ]
         }
         return [
-            "key": JSONBytes(key), "action": action, "status": status.rawValue, "withoutExpiry": losesExpiry ? true : nil,
+            "key": JSONBytes(key), "action": action, "status": status.rawValue,
+            "withoutExpiry": losesExpiry ? true : nil,
             "laterChange": later,
         ]
     }

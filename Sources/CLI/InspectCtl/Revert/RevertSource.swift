@@ -14,7 +14,8 @@ struct RevertPage {
 
 /// Reads the keys that changed after `--to` and up to `--until` from the history, a page at a time.
 ///
-/// The cluster's own history also gives each key's present state, so the cost depends on the changed keys and not on the size of the store.
+/// The cluster's own history also gives each key's present state, so the cost depends on the changed keys and not on
+/// the size of the store.
 struct RevertSource {
     let history: any HistorySource
     let keys: KeySelection
@@ -42,7 +43,8 @@ struct RevertSource {
             return !page.differences.isEmpty || page.next != nil
         }
         if try await hasChange(after: to, upTo: until) { return true }
-        for window in await history.allWindows() where try await hasChange(after: window.start.index, upTo: window.end.index) {
+        for window in await history.allWindows()
+        where try await hasChange(after: window.start.index, upTo: window.end.index) {
             return true
         }
         return false
@@ -70,8 +72,8 @@ struct RevertSource {
         }
     }
 
-    /// Adds the changes since `index`, as far as they are retained. Returns false if some are not, so that only the guards of the
-    /// writes find them. The guard "absent" also holds for a key that was created and deleted again.
+    /// Adds the changes since `index`, as far as they are retained. Returns false if some are not, so that only the
+    /// guards of the writes find them. The guard "absent" also holds for a key that was created and deleted again.
     func update(_ page: inout RevertPage, since index: UInt64) async throws -> Bool {
         guard let history = liveHistory else {
             try await present?.addChanges(to: &page, isAllNewer: isBackup)
@@ -93,16 +95,20 @@ struct RevertSource {
         let byKey = Dictionary(page.undone.map { ($0.key, $0) }) { first, _ in first }
         try await history.visitDifferences(of: range, after: start, upTo: end) { differences in
             for later in differences {
-                if let undone = byKey[later.key] { page.later[later.key] = try await completed(later.last, for: undone) }
+                if let undone = byKey[later.key] {
+                    page.later[later.key] = try await completed(later.last, for: undone)
+                }
             }
         }
     }
 
-    /// A difference omits the state before its last change. The planner needs it if a v2 node changed its kind and is gone now.
+    /// A difference omits the state before its last change. The planner needs it if a v2 node changed its kind and is
+    /// gone now.
     private func completed(_ later: KeyChange, for undone: KeyDifference) async throws -> KeyChange {
         var later = later
         later.before = nil
-        guard later.after == nil, let before = undone.before, let after = undone.after, before.isDirectory != after.isDirectory
+        guard later.after == nil, let before = undone.before, let after = undone.after,
+            before.isDirectory != after.isDirectory
         else { return later }
         let key = KeySelection(keys.space, KeyRange(later.key))
         try await history.visitChanges(of: key, after: max(later.index, 1) - 1, upTo: later.index) { later = $0 }
@@ -119,7 +125,8 @@ struct RevertSource {
                 try await history.visitDifferences(of: selection, after: to, upTo: history.now.index) {
                     for difference in $0 { lost.add(difference) }
                 }
-            } catch let error as CommandError where selection != keys && error == CommandError(v3: Inspect.Failure.denied.message)
+            } catch let error as CommandError
+                where selection != keys && error == CommandError(v3: Inspect.Failure.denied.message)
             {
                 lost.isComplete = false
             }

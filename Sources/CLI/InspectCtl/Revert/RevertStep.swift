@@ -35,7 +35,8 @@ struct RevertStep: Equatable, Sendable {
         return step
     }
 
-    /// Whether the key is, or would become, a claim on a lock or an election. etcd's recipes name those `NAME/LEASE`, in hexadecimal.
+    /// Whether the key is, or would become, a claim on a lock or an election. etcd's recipes name those `NAME/LEASE`,
+    /// in hexadecimal.
     ///
     /// Removing a claim gives the lock a second owner, and restoring one gives it an owner that will never release it.
     var isLock: Bool {

@@ -1,7 +1,8 @@
 /// Carries out planned steps as ordinary guarded writes, with the user's own permissions.
 ///
-/// A write whose outcome is unknown is never repeated. Suppose that it restored a key, and that another client has deleted the key
-/// since: the guard "absent" would hold again. Only the history can tell, so the error ends the run, and the next run plans again.
+/// A write whose outcome is unknown is never repeated. Suppose that it restored a key, and that another client has
+/// deleted the key since: the guard "absent" would hold again. Only the history can tell, so the error ends the run,
+/// and the next run plans again.
 protocol RevertWriter {
     /// Returns those of the leases that exist.
     mutating func liveLeases(among leases: Set<Int64>) async throws -> Set<Int64>

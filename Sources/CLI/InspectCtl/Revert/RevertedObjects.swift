@@ -2,8 +2,8 @@ import Ctl
 import Kubernetes
 import Presentation
 
-/// The Kubernetes objects that a revert writes. They are held in memory until the last key, because their order is not that of
-/// their keys.
+/// The Kubernetes objects that a revert writes. They are held in memory until the last key, because their order is not
+/// that of their keys.
 struct RevertedObjects {
     private static let maxNamedKeys = 5
 
@@ -18,7 +18,8 @@ struct RevertedObjects {
 
     /// Returns false if the step writes no Kubernetes object.
     mutating func add(_ step: RevertStep) -> Bool {
-        guard step.status == .planned, let value = step.target?.value, let key = ObjectKey(step.key, prefix: prefix) else {
+        guard step.status == .planned, let value = step.target?.value, let key = ObjectKey(step.key, prefix: prefix)
+        else {
             return false
         }
         let node = ObjectNode(key, value: value)
@@ -35,19 +36,25 @@ struct RevertedObjects {
             + "`etclitectl kube undelete` guards against that, and checks that they stay"
     }
 
-    /// Names the objects that will be terminating after the revert: those that it writes, and their namespaces and CRDs.
+    /// Names the objects that will be terminating after the revert: those that it writes, and their namespaces and
+    /// CRDs.
     func terminationWarning(in cluster: TargetCluster) async throws -> String? {
         var keys = zip(steps, nodes).filter { $1.metadata?.deletionTimestamp != nil }.map(\.0.key)
-        let containers = Set(nodes.flatMap(\.key.containers)).subtracting(nodes.map(\.key)).map { $0.bytes(prefix: prefix) }
+        let containers = Set(nodes.flatMap(\.key.containers)).subtracting(nodes.map(\.key)).map {
+            $0.bytes(prefix: prefix)
+        }
         do {
-            keys += try await cluster.states(of: containers).filter { ObjectMetadata($1.value)?.deletionTimestamp != nil }.keys
+            keys += try await cluster.states(of: containers).filter {
+                ObjectMetadata($1.value)?.deletionTimestamp != nil
+            }.keys
         } catch V3.CallError.rejected(_, TargetCluster.deniedMessage) {
             // A revert needs permissions only for its own keys.
         }
         guard !keys.isEmpty else { return nil }
         let names = keys.map { KeyFormat.format($0) }.sorted().prefix(Self.maxNamedKeys).joined(separator: ", ")
         let more = keys.count > Self.maxNamedKeys ? " and \(keys.count - Self.maxNamedKeys) more" : ""
-        return "\(names)\(more) will have a deletionTimestamp. Kubernetes deletes such objects again, with their contents and "
+        return
+            "\(names)\(more) will have a deletionTimestamp. Kubernetes deletes such objects again, with their contents and "
             + "dependents; use `etclitectl kube undelete` instead"
     }
 }

@@ -1,7 +1,7 @@
 /// Groups steps into as few v3 transactions as the server accepts. Performs no I/O.
 ///
-/// No API reports `--max-txn-ops` or `--max-request-bytes`. The limits therefore start at the most that any server accepts, and
-/// shrink when it rejects a transaction.
+/// No API reports `--max-txn-ops` or `--max-request-bytes`. The limits therefore start at the most that any server
+/// accepts, and shrink when it rejects a transaction.
 struct TransactionBatcher {
     /// A step has three of the 16,384 operations that a request may have in all: a comparison, a write and a read.
     private var maxSteps = 16_384 / 3
@@ -27,7 +27,8 @@ struct TransactionBatcher {
         guard !pending.isEmpty, isLast || pending.count > maxSteps || pendingBytes > maxBytes else { return nil }
         var batch = [RevertStep]()
         var bytes = 0
-        while let step = pending.first, batch.isEmpty || batch.count < maxSteps && bytes + Self.bytes(step) <= maxBytes {
+        while let step = pending.first, batch.isEmpty || batch.count < maxSteps && bytes + Self.bytes(step) <= maxBytes
+        {
             batch.append(pending.removeFirst())
             bytes += Self.bytes(step)
         }

@@ -2,8 +2,8 @@ import Ctl
 
 /// Reverts v2 nodes one at a time, since v2 has no transactions. Files are guarded by `prevIndex` or `prevExist=false`.
 ///
-/// The API has no guard for an existing directory. It is read just before the write instead, and is never deleted recursively, so
-/// it stays if it contains any node.
+/// The API has no guard for an existing directory. It is read just before the write instead, and is never deleted
+/// recursively, so it stays if it contains any node.
 struct V2RevertWriter: RevertWriter {
     /// Key not found, compare failed, not a file, not a directory, key exists, directory not empty.
     private static let conflictCodes: Set = [100, 101, 102, 104, 105, 108]
@@ -40,7 +40,8 @@ struct V2RevertWriter: RevertWriter {
                     return false
                 }
             }
-            condition = current.isDirectory ? ["dir": "true", "prevExist": "true"] : ["prevIndex": "\(current.modified)"]
+            condition =
+                current.isDirectory ? ["dir": "true", "prevExist": "true"] : ["prevIndex": "\(current.modified)"]
             if step.target?.isDirectory != current.isDirectory {
                 condition["prevExist"] = nil
                 guard try await change("DELETE", step.key, condition) else { return false }
@@ -69,7 +70,9 @@ struct V2RevertWriter: RevertWriter {
         try await send(ClusterRequest("GET", key: key, query: ["quorum": "true"]))?.node
     }
 
-    private mutating func change(_ method: String, _ key: [UInt8], _ query: [String: String], _ form: [String: [UInt8]]? = nil)
+    private mutating func change(
+        _ method: String, _ key: [UInt8], _ query: [String: String], _ form: [String: [UInt8]]? = nil
+    )
         async throws -> Bool
     {
         let request = ClusterRequest(method, key: key, query: query, form: form)

@@ -40,7 +40,8 @@ struct V3RevertWriter: RevertWriter {
         while let batch = batcher.next(isLast: true) { try await commit(batch, report) }
     }
 
-    /// Writes all steps or none. In the second case, it reports the steps that are in the way and queues the others again.
+    /// Writes all steps or none. In the second case, it reports the steps that are in the way and queues the others
+    /// again.
     private mutating func commit(_ batch: [RevertStep], _ report: (RevertStep) -> Void) async throws {
         let response: Etcdserverpb_TxnResponse
         do {
@@ -82,7 +83,8 @@ struct V3RevertWriter: RevertWriter {
     }
 
     /// Returns false if all leases of the batch exist.
-    private mutating func handleEndedLeases(in batch: [RevertStep], _ report: (RevertStep) -> Void) async throws -> Bool {
+    private mutating func handleEndedLeases(in batch: [RevertStep], _ report: (RevertStep) -> Void) async throws -> Bool
+    {
         let leases = Set(batch.compactMap(\.target?.lease)).subtracting([0])
         for lease in leases { knownLeases[lease] = nil }
         let ended = leases.subtracting(try await liveLeases(among: leases))

@@ -15,8 +15,8 @@ package struct EditLog {
     private var creations: [ObjectKey: KeyChange] = [:]
     /// The version that each Helm release had before its first upgrade, by `ObjectNode.helmRelease`.
     private var helmVersions: [String: Int] = [:]
-    /// The namespace, kind and name of each object that a HorizontalPodAutoscaler has scaled. Kubernetes notes no manager for that
-    /// if `replicas` had none before.
+    /// The namespace, kind and name of each object that a HorizontalPodAutoscaler has scaled. Kubernetes notes no
+    /// manager for that if `replicas` had none before.
     private var autoscaled: Set<[String]> = []
 
     /// - Parameter managers: Selects the writes of these field managers, unless it is empty.
@@ -46,9 +46,12 @@ package struct EditLog {
     /// The changes of each key must be added in order.
     package mutating func add(_ change: KeyChange) {
         // `ranges` holds kube-apiserver's allocations of ports and addresses.
-        guard let key = ObjectKey(change.key, prefix: prefix), !key.isEphemeral, key.qualifiedResource != "ranges" else { return }
+        guard let key = ObjectKey(change.key, prefix: prefix), !key.isEphemeral, key.qualifiedResource != "ranges"
+        else { return }
         if let (release, number) = key.helmVersion {
-            if change.before == nil, number > 1 { helmVersions.merge([release.qualifiedName: number - 1], uniquingKeysWith: min) }
+            if change.before == nil, number > 1 {
+                helmVersions.merge([release.qualifiedName: number - 1], uniquingKeysWith: min)
+            }
             return
         }
         if key.qualifiedResource == "horizontalpodautoscalers" { noteAutoscaling(change, in: key.namespace) }
@@ -84,7 +87,8 @@ package struct EditLog {
             let new = ObjectDecoder.decode(change.after?.value ?? []),
             old.member("status", "lastScaleTime") != new.member("status", "lastScaleTime")
         else { return }
-        autoscaled.insert([namespace] + ["kind", "name"].map { new.member("spec", "scaleTargetRef", $0)?.scalarText ?? "" })
+        autoscaled.insert(
+            [namespace] + ["kind", "name"].map { new.member("spec", "scaleTargetRef", $0)?.scalarText ?? "" })
     }
 
     /// Marks a new object, and splits off the replicas of an autoscaled one.
@@ -124,7 +128,8 @@ package struct EditLog {
         guard !fields.isEmpty else { return }
         let writer = new.managedFields.writer(of: fields, after: old.managedFields)?.name
         let write = EditedObject.Write.update(from: old, to: new, fields: fields, manager: writer)
-        let verdict = rules.judgeUpdate(of: node, to: new, by: writer, lastOwner: old.managedFields.owner(of: fields)?.name)
+        let verdict = rules.judgeUpdate(
+            of: node, to: new, by: writer, lastOwner: old.managedFields.owner(of: fields)?.name)
         if verdict == .edit {
             objects[key, default: empty].add(write, change)
         } else {

@@ -59,7 +59,9 @@ package struct EditedObject {
             deletedValue = nil
             // Deleting an object and creating it again is a common way to overwrite it.
             guard let replaced, replaced != value else { return }
-            guard let old = ObjectSettings(replaced), let new = ObjectSettings(value) else { return add(.unreadable, change) }
+            guard let old = ObjectSettings(replaced), let new = ObjectSettings(value) else {
+                return add(.unreadable, change)
+            }
             add(.update(from: old, to: new, fields: new.changes(from: old), manager: manager), change)
         case .update(let old, let new, let fields, let manager):
             firstEdit = firstEdit ?? change.withoutValues
@@ -81,7 +83,8 @@ package struct EditedObject {
         }
     }
 
-    /// Notes a write that is not selected. A later edit of its fields goes back to these values, such as a renewed certificate.
+    /// Notes a write that is not selected. A later edit of its fields goes back to these values, such as a renewed
+    /// certificate.
     mutating func addOtherWrite(to places: [FieldPath], by manager: String?, in state: ObjectSettings) {
         guard let earlier = before else { return }
         for edited in writes.keys where places.contains(where: { $0.overlaps(edited) }) {

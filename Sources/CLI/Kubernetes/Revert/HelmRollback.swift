@@ -1,6 +1,7 @@
 /// The command that undoes Helm's upgrade of an object.
 ///
-/// The release is named by annotations, which every editor of the object can set, while an administrator runs the command.
+/// The release is named by annotations, which every editor of the object can set, while an administrator runs the
+/// command.
 package struct HelmRollback: Hashable {
     /// Helm's limit for a release, and Kubernetes' for a namespace.
     private static let maxNameBytes = 53
@@ -17,7 +18,9 @@ package struct HelmRollback: Hashable {
         guard let name = node.metadata?.annotations["meta.helm.sh/release-name"],
             let namespace = node.metadata?.annotations["meta.helm.sh/release-namespace"],
             name.utf8.count <= Self.maxNameBytes, namespace.utf8.count <= Self.maxNamespaceBytes,
-            name.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false).allSatisfy({ Self.isLabel($0) }),
+            name.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false).allSatisfy({
+                Self.isLabel($0)
+            }),
             Self.isLabel(namespace.utf8)
         else { return nil }
         words = ["helm", "rollback", name, version.map { String($0) } ?? "REVISION", "-n", namespace]

@@ -90,7 +90,9 @@ struct JSONPatch {
         for place in places {
             guard let step = place.steps.first else { continue }
             if groups.last?.step != step { groups.append((step, [])) }
-            if place.steps.count > 1 { groups[groups.count - 1].parts.append(FieldPath(steps: Array(place.steps.dropFirst()))) }
+            if place.steps.count > 1 {
+                groups[groups.count - 1].parts.append(FieldPath(steps: Array(place.steps.dropFirst())))
+            }
         }
         return groups
     }
@@ -103,7 +105,8 @@ struct JSONPatch {
 
     private mutating func append(_ operation: String, _ pointer: String, _ value: JSONValue? = nil) {
         operations.append(
-            JSONValue.object([]).setting("op", to: JSONValue(operation)).setting("path", to: JSONValue(pointer)).setting(
-                "value", to: value))
+            JSONValue.object([]).setting("op", to: JSONValue(operation)).setting("path", to: JSONValue(pointer))
+                .setting(
+                    "value", to: value))
     }
 }

@@ -13,7 +13,8 @@ package struct ObjectEdit {
     package struct Patches {
         /// Nil if the values are back.
         package let values: JSONValue?
-        /// Kubernetes gives a changed field to the writer, so returning it to its earlier managers takes a patch of its own.
+        /// Kubernetes gives a changed field to the writer, so returning it to its earlier managers takes a patch of its
+        /// own.
         package let managers: JSONValue?
         /// Changes nothing, and fails unless the values are back.
         package let check: JSONValue
@@ -41,7 +42,8 @@ package struct ObjectEdit {
 
     package var key: ObjectKey { object.key }
 
-    /// Without the copy of the manifest that `kubectl apply` keeps. That is reverted too, because the next apply compares with it.
+    /// Without the copy of the manifest that `kubectl apply` keeps. That is reverted too, because the next apply
+    /// compares with it.
     package var fields: [Field] {
         allFields.filter {
             !$0.change.place.starts(with: "metadata", "annotations", "kubectl.kubernetes.io/last-applied-configuration")
@@ -51,7 +53,8 @@ package struct ObjectEdit {
     /// Whether the first or the last write of a field was that of an earlier revert.
     package var undoesRevert: Bool {
         allFields.contains { field in
-            field.managers.last == Self.fieldManager || object.repairedFields.contains { $0.overlaps(field.change.place) }
+            field.managers.last == Self.fieldManager
+                || object.repairedFields.contains { $0.overlaps(field.change.place) }
         }
     }
 
@@ -75,7 +78,9 @@ package struct ObjectEdit {
         self.before = before
         self.after = after
         allFields = changes.compactMap { change in
-            let writes = object.writes.filter { $0.key.overlaps(change.place) }.values.joined().map { ($0.key, $0.value) }
+            let writes = object.writes.filter { $0.key.overlaps(change.place) }.values.joined().map {
+                ($0.key, $0.value)
+            }
             let latest = Dictionary(writes, uniquingKeysWith: max).sorted { $0.value < $1.value }
             return latest.isEmpty ? nil : Field(change: change, managers: latest.map(\.key))
         }
@@ -108,7 +113,9 @@ package struct ObjectEdit {
         let isHalfDone = present.managedFields.managers.contains { $0.name == Self.fieldManager }
         var values = JSONPatch(requiring: pending, asIn: present.whole)
         let reverted = values.restore(pending, in: present.whole, to: before.target(over: present))
-        if key.qualifiedResource == "persistentvolumes", !pending.isEmpty, ObjectNode(key, value: value).isDisposable(reverted) {
+        if key.qualifiedResource == "persistentvolumes", !pending.isEmpty,
+            ObjectNode(key, value: value).isDisposable(reverted)
+        {
             throw .deletesStorage
         }
         if present.managedFields.managers.isEmpty {
@@ -120,7 +127,8 @@ package struct ObjectEdit {
         var managers = check
         managers.add(earlierManagers(present.managedFields), at: "/metadata/managedFields")
         return Patches(
-            values: pending.isEmpty ? nil : values.document, managers: !pending.isEmpty || isHalfDone ? managers.document : nil,
+            values: pending.isEmpty ? nil : values.document,
+            managers: !pending.isEmpty || isHalfDone ? managers.document : nil,
             check: check.document, pending: pending, present: present.whole, reverted: reverted)
     }
 
@@ -129,9 +137,11 @@ package struct ObjectEdit {
         ObjectSettings(value)?.managedFields.owner(of: allFields.map(\.change))?.name
     }
 
-    /// An entry of `managedFields` that marks a write as a revert's. Kubernetes notes no manager for a patch that only removes fields.
+    /// An entry of `managedFields` that marks a write as a revert's. Kubernetes notes no manager for a patch that only
+    /// removes fields.
     ///
-    /// It claims an annotation that does not exist. A real one would be copied to the ReplicaSets of a Deployment, and stay there.
+    /// It claims an annotation that does not exist. A real one would be copied to the ReplicaSets of a Deployment, and
+    /// stay there.
     private var mark: JSONValue {
         let manager = ManagedFields.Manager(
             name: Self.fieldManager, operation: "Update", apiVersion: after.apiVersion, subresource: "")
@@ -144,6 +154,7 @@ package struct ObjectEdit {
         let taken = Set(present.claims.filter { $0.manager.name == Self.fieldManager }.map(\.path))
         let claims = present.claims.union(object.earlierClaims.keys)
             .union(after.managedFields.claims.filter { taken.contains($0.path) })
-        return present.list(with: claims.filter { object.earlierClaims[$0] != false && $0.manager.name != Self.fieldManager })
+        return present.list(
+            with: claims.filter { object.earlierClaims[$0] != false && $0.manager.name != Self.fieldManager })
     }
 }

@@ -11,8 +11,12 @@ struct ObjectSettings {
 
     /// The taints that follow a Node's state. Others with these prefixes, such as `out-of-service`, are set by people.
     private static let systemTaints: [String] =
-        ["not-ready", "unreachable", "unschedulable", "memory-pressure", "disk-pressure", "pid-pressure", "network-unavailable"]
-        .map { "node.kubernetes.io/" + $0 } + ["uninitialized", "shutdown"].map { "node.cloudprovider.kubernetes.io/" + $0 }
+        [
+            "not-ready", "unreachable", "unschedulable", "memory-pressure", "disk-pressure", "pid-pressure",
+            "network-unavailable",
+        ]
+        .map { "node.kubernetes.io/" + $0 }
+        + ["uninitialized", "shutdown"].map { "node.cloudprovider.kubernetes.io/" + $0 }
 
     /// The protobuf numbers of `metadata` in an object, and of `managedFields` in that.
     private static let metadataField = 1
@@ -56,8 +60,8 @@ struct ObjectSettings {
             .setting("metadata", to: Self.addingMaps(of: whole.member("metadata"), to: .object([]))).sortedByName
     }
 
-    /// Whether two stored values differ only in their status and their field managers, as after most writes in a cluster.
-    /// It costs far less than comparing their settings.
+    /// Whether two stored values differ only in their status and their field managers, as after most writes in a
+    /// cluster. It costs far less than comparing their settings.
     static func isStatusUpdate(from old: [UInt8], to new: [UInt8]) -> Bool {
         if let before = protobufWithoutStatus(old) { return protobufWithoutStatus(new).map { $0 == before } ?? false }
         guard let before = treeWithoutStatus(old) else { return false }
@@ -87,17 +91,22 @@ struct ObjectSettings {
         return ObjectSettings(metadata, whole: patch.restore(places, in: whole, to: other.whole).sortedByName)
     }
 
-    /// The values to write over a later state. A Node keeps its present system taints, because an old one could evict Pods.
+    /// The values to write over a later state. A Node keeps its present system taints, because an old one could evict
+    /// Pods.
     func target(over present: ObjectSettings) -> JSONValue {
         guard metadata.kind == "Node" else { return whole }
         let system = (present.whole.member("spec", "taints")?.elements ?? []).filter(Self.isSystemTaint)
         let taints = (tree.member("spec", "taints")?.elements ?? []) + system
-        return whole.setting("spec", to: whole.member("spec")?.setting("taints", to: taints.isEmpty ? nil : .array(taints)))
+        return whole.setting(
+            "spec", to: whole.member("spec")?.setting("taints", to: taints.isEmpty ? nil : .array(taints)))
     }
 
-    private static func isSystemTaint(_ taint: JSONValue) -> Bool { systemTaints.contains(taint.member("key")?.scalarText ?? "") }
+    private static func isSystemTaint(_ taint: JSONValue) -> Bool {
+        systemTaints.contains(taint.member("key")?.scalarText ?? "")
+    }
 
-    /// Both maps always exist, so that the first label is a field of its own and not a new map, which others may add to.
+    /// Both maps always exist, so that the first label is a field of its own and not a new map, which others may add
+    /// to.
     private static func addingMaps(of metadata: JSONValue?, to base: JSONValue) -> JSONValue {
         let annotations = JSONValue.object(metadata?.member("annotations")?.members ?? [])
         return base.setting("labels", to: .object(metadata?.member("labels")?.members ?? []))

@@ -3,21 +3,24 @@ import History
 
 /// Finds the objects that must exist before an object is reverted, because its earlier values refer to them.
 ///
-/// The references of a Pod's specification are known. In any other field, a text that equals the name of a deleted object may be one.
+/// The references of a Pod's specification are known. In any other field, a text that equals the name of a deleted
+/// object may be one.
 package struct ReferenceCheck {
     /// One value of a ConfigMap or a Secret.
     package struct Entry: Hashable {
         package let object: ObjectKey
         package let name: String
 
-        /// - Parameter value: The object as it is stored. One that cannot be decoded, such as an encrypted Secret, lacks nothing.
+        /// - Parameter value: The object as it is stored. One that cannot be decoded, such as an encrypted Secret,
+        ///   lacks nothing.
         package func isMissing(in value: [UInt8]) -> Bool {
             guard let tree = ObjectDecoder.decode(value) else { return false }
             return tree.member("data", name) == nil && tree.member("binaryData", name) == nil
         }
     }
 
-    /// The members of a Pod's specification that name an object without which the Pod cannot start, and the resource of that object.
+    /// The members of a Pod's specification that name an object without which the Pod cannot start, and the resource of
+    /// that object.
     private static let podReferences = [
         "configMap": "configmaps", "configMapRef": "configmaps", "configMapKeyRef": "configmaps", "secret": "secrets",
         "secretRef": "secrets", "secretKeyRef": "secrets", "persistentVolumeClaim": "persistentvolumeclaims",
@@ -33,7 +36,8 @@ package struct ReferenceCheck {
     package init(prefix: String = ObjectKey.defaultPrefix) { self.prefix = prefix }
 
     package mutating func add(_ change: KeyChange) {
-        guard let before = change.before, change.after.map({ ObjectMetadata($0.value)?.deletionTimestamp != nil }) ?? true,
+        guard let before = change.before,
+            change.after.map({ ObjectMetadata($0.value)?.deletionTimestamp != nil }) ?? true,
             let key = ObjectKey(change.key, prefix: prefix)
         else { return }
         let node = ObjectNode(key, value: before.value)
@@ -54,7 +58,8 @@ package struct ReferenceCheck {
         let names = Set(patches.pending.flatMap { Self.texts(in: $0.value(in: patches.reverted) ?? .null) })
         // A reference to another namespace has that namespace somewhere in the object.
         let namespaces = Set(Self.texts(in: patches.reverted) + [[], Array(key.namespace.utf8)])
-        needed.formUnion(names.flatMap { deleted[$0, default: []] }.filter { namespaces.contains(Array($0.namespace.utf8)) })
+        needed.formUnion(
+            names.flatMap { deleted[$0, default: []] }.filter { namespaces.contains(Array($0.namespace.utf8)) })
         needed.formUnion(workloads(selectedBy: patches, of: key))
         return needed.sorted { $0.bytes().lexicographicallyPrecedes($1.bytes()) }
     }
@@ -68,7 +73,8 @@ package struct ReferenceCheck {
 
     /// The deleted workloads whose Pods the earlier selector of a Service would choose.
     private func workloads(selectedBy patches: ObjectEdit.Patches, of key: ObjectKey) -> [ObjectKey] {
-        guard key.qualifiedResource == "services", patches.pending.contains(where: { $0.starts(with: "spec", "selector") }),
+        guard key.qualifiedResource == "services",
+            patches.pending.contains(where: { $0.starts(with: "spec", "selector") }),
             let selector = patches.reverted.member("spec", "selector")?.members, !selector.isEmpty
         else { return [] }
         let selected = podLabels.filter { workload, labels in
@@ -85,7 +91,8 @@ package struct ReferenceCheck {
             var found = (value.elements + value.members.map(\.value)).flatMap(search)
             for (member, reference) in value.members where reference.member("optional") != .bool(true) {
                 guard let resource = podReferences.first(where: { $0.member == member })?.resource,
-                    let name = ["name", "secretName", "claimName"].compactMap({ reference.member($0)?.scalarText }).first
+                    let name = ["name", "secretName", "claimName"].compactMap({ reference.member($0)?.scalarText })
+                        .first
                 else { continue }
                 let object = ObjectKey(resource: resource, namespace: key.namespace, name: name)
                 let selections = [reference] + (reference.member("items")?.elements ?? [])

@@ -17,7 +17,8 @@ package struct StalePod: Equatable {
 
     /// Returns nil unless one of the edits concerns this Pod.
     package init?(_ key: ObjectKey, _ state: KeyState, edits: [ObjectEdit]) {
-        guard let pod = KubernetesObject(state.value), pod.metadata.deletionTimestamp == nil, !RunState(key, pod.tree).isFinished
+        guard let pod = KubernetesObject(state.value), pod.metadata.deletionTimestamp == nil,
+            !RunState(key, pod.tree).isFinished
         else { return nil }
         let reasons = edits.filter { $0.key.namespace == key.namespace }.compactMap { Self.reason(pod, state, $0) }
         guard let reason = Reason.allCases.first(where: reasons.contains) else { return nil }
@@ -43,11 +44,14 @@ package struct StalePod: Equatable {
         let volumes = (pod.tree.member("spec", "volumes")?.elements ?? []).filter { volume in
             ([volume] + (volume.member("projected", "sources")?.elements ?? [])).contains { isEdited($0.member(kind)) }
         }
-        let mounts = all("volumeMounts").filter { mount in volumes.contains { $0.member("name") == mount.member("name") } }
+        let mounts = all("volumeMounts").filter { mount in
+            volumes.contains { $0.member("name") == mount.member("name") }
+        }
         let fixedCount = mounts.count { $0.member("subPath") != nil || $0.member("subPathExpr") != nil }
         let variables =
             all("envFrom").map { $0.member(kind + "Ref") } + all("env").map { $0.member("valueFrom", kind + "KeyRef") }
-        // The start of a container changes the Pod's status, so a Pod that is unchanged since the edit has the earlier values.
+        // The start of a container changes the Pod's status, so a Pod that is unchanged since the edit has the earlier
+        // values.
         if state.modified > revision, fixedCount > 0 || variables.contains(where: isEdited) { return .readAtStart }
         return mounts.count > fixedCount ? .mounted : nil
     }

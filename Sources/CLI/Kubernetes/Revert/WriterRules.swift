@@ -1,7 +1,7 @@
 /// The rules that tell the writes of people and pipelines from those of controllers. See docs/kube-revert.md.
 ///
-/// Kubernetes does not record the difference, so each rule is a guess. A single guess can only keep `kube revert` from undoing a
-/// write; it takes two that agree to hide one from `kube changed`.
+/// Kubernetes does not record the difference, so each rule is a guess. A single guess can only keep `kube revert` from
+/// undoing a write; it takes two that agree to hide one from `kube changed`.
 struct WriterRules {
     enum Verdict {
         /// Listed and reverted.
@@ -26,7 +26,9 @@ struct WriterRules {
     /// - Parameters:
     ///   - writer: Nil if Kubernetes has noted no manager, as for a write that only removes fields.
     ///   - lastOwner: The manager that had the changed fields before.
-    func judgeUpdate(of node: ObjectNode, to state: ObjectSettings, by writer: String?, lastOwner: @autoclosure () -> String?)
+    func judgeUpdate(
+        of node: ObjectNode, to state: ObjectSettings, by writer: String?, lastOwner: @autoclosure () -> String?
+    )
         -> Verdict
     {
         if !managers.isEmpty { return includes(writer) ? .edit : writer == nil ? .doubtful : .ignored }
@@ -39,11 +41,16 @@ struct WriterRules {
     }
 
     /// Whether an object that this manager has created in the place of a deleted one counts as an edit of that.
-    /// Other programs create a new thing under an old name, such as a Node that joins again, or a Secret with a new key.
-    func continuesPredecessor(_ creator: String?) -> Bool { managers.isEmpty ? Self.isInteractive(creator) : includes(creator) }
+    /// Other programs create a new thing under an old name, such as a Node that joins again, or a Secret with a new
+    /// key.
+    func continuesPredecessor(_ creator: String?) -> Bool {
+        managers.isEmpty ? Self.isInteractive(creator) : includes(creator)
+    }
 
     /// Whether `--by` is absent, or has this manager.
-    func includes(_ manager: String?) -> Bool { managers.isEmpty || managers.contains(manager ?? EditedObject.unknownManager) }
+    func includes(_ manager: String?) -> Bool {
+        managers.isEmpty || managers.contains(manager ?? EditedObject.unknownManager)
+    }
 
     private static func isInteractive(_ manager: String?) -> Bool {
         manager?.hasPrefix("kubectl") == true || manager == ObjectEdit.fieldManager

@@ -1,7 +1,8 @@
 import GoCompat
 import History
 
-/// The selected deletions, with the states that their objects had before. It is all that an undelete needs from the history.
+/// The selected deletions, with the states that their objects had before. It is all that an undelete needs from the
+/// history.
 package struct Accident {
     struct Member {
         /// The first removal of the key in the last burst that has one.
@@ -24,7 +25,8 @@ package struct Accident {
         var healthySource: KeyChange?
         var lastState: KeyState?
 
-        /// The state to bring back. A rollout deletes Pods too, so the earlier one counts only if it differs by its status alone.
+        /// The state to bring back. A rollout deletes Pods too, so the earlier one counts only if it differs by its
+        /// status alone.
         var target: KeyState? {
             guard let state = source?.before, let healthy = healthySource?.before else { return source?.before }
             return Self.intent(healthy) == Self.intent(state) ? healthy : state
@@ -51,7 +53,8 @@ package struct Accident {
         case deleted(wasRunning: Bool)
     }
 
-    /// On a busy cluster, unrelated deletions can prolong a burst for hours. No state is taken from further back than this.
+    /// On a busy cluster, unrelated deletions can prolong a burst for hours. No state is taken from further back than
+    /// this.
     private static let maxLookBack = Duration.seconds(60)
 
     /// Oldest first; never empty.
@@ -93,17 +96,25 @@ package struct Accident {
         let held = members.values.map(\.removal).filter { $0.key.isNamespace && $0.removedAt == nil }
         heldNamespaces = Dictionary(held.map { ($0.key.name, $0.change) }) { first, _ in first }
 
-        func isStillGone(_ removal: Removal) -> Bool { removal.returnedAt == nil && log.laterLives[removal.key]?.isAlive != true }
+        func isStillGone(_ removal: Removal) -> Bool {
+            removal.returnedAt == nil && log.laterLives[removal.key]?.isAlive != true
+        }
         routine = selection.routine(in: all)
         neighbours = DeletionSelection().bursts(in: all)
-            .filter { $0.last.age(at: first.time) <= Self.maxLookBack && last.age(at: $0.first.time) <= Self.maxLookBack }
+            .filter {
+                $0.last.age(at: first.time) <= Self.maxLookBack && last.age(at: $0.first.time) <= Self.maxLookBack
+            }
             .flatMap(\.deletions).filter { members[$0.root.key] != nil || isStillGone($0.root) }
             .compactMap { $0.filter { members[$0.key] == nil && !$0.node.isDerived && isStillGone($0) } }
-        namesakes = members.values.filter { !$0.removal.isDisposable && !$0.removal.key.isNamespaceDefault }.flatMap { member in
-            log.removals(of: member.removal.key).filter { $0.change.before?.created != member.removal.change.before?.created }
-                .filter {
-                    $0.returnedAt == nil || $0.node.metadata == nil || $0.node.metadata?.uid != member.removal.node.metadata?.uid
-                }
+        namesakes = members.values.filter { !$0.removal.isDisposable && !$0.removal.key.isNamespaceDefault }.flatMap {
+            member in
+            log.removals(of: member.removal.key).filter {
+                $0.change.before?.created != member.removal.change.before?.created
+            }
+            .filter {
+                $0.returnedAt == nil || $0.node.metadata == nil
+                    || $0.node.metadata?.uid != member.removal.node.metadata?.uid
+            }
         }.sorted { $0.change.index < $1.change.index }
         let unreadable = log.unreadable.filter {
             members[$0.key] == nil
@@ -113,7 +124,8 @@ package struct Accident {
         let releases = Set(members.values.compactMap(\.removal.node.helmRelease))
         // `helm uninstall --keep-history` only updates the release. With hooks, it updates it more than once.
         let kept = unreadable.filter { key, change in
-            releases.contains(key.helmVersion?.release.qualifiedName ?? "") && change.after != nil && change.index > first.index
+            releases.contains(key.helmVersion?.release.qualifiedName ?? "") && change.after != nil
+                && change.index > first.index
                 && change.objectExisted(before: first)
         }
         let marked = members.values.map(\.removal).filter {
@@ -133,7 +145,8 @@ package struct Accident {
             if starts[root.key.home] == nil { starts[root.key.home] = root.change }
             for removal in deletion.removals {
                 // A deletion in another namespace is no cause of an edit.
-                let related = [starts[removal.key.home], starts[""]].compactMap { $0 }.min { $0.index < $1.index } ?? root.change
+                let related =
+                    [starts[removal.key.home], starts[""]].compactMap { $0 }.min { $0.index < $1.index } ?? root.change
                 candidates.append(
                     Member(
                         removal: removal, deletionStart: root.change,
@@ -161,7 +174,8 @@ package struct Accident {
         let namespaces = log.removals(of: ObjectKey(resource: "namespaces", name: node.key.namespace))
         member.namespaceUID = namespaces.first { $0.removedAt ?? 0 >= candidates[0].lastIndex }?.node.metadata?.uid
         if let later = log.laterLives[node.key], later.index > last.removedAt ?? last.change.index {
-            member.sequel = later.isAlive ? .alive : .deleted(wasRunning: log.removals(of: node.key).last?.wasRunning == true)
+            member.sequel =
+                later.isAlive ? .alive : .deleted(wasRunning: log.removals(of: node.key).last?.wasRunning == true)
         }
         return member
     }
@@ -187,13 +201,15 @@ package struct Accident {
 
     /// The parts of the history that have the states that are still unknown.
     package var reads: [(keys: KeySelection, after: UInt64, upTo: UInt64)] {
-        let unknown = Dictionary(grouping: members.values.filter { $0.source == nil }, by: \.removal.key.qualifiedResource)
+        let unknown = Dictionary(
+            grouping: members.values.filter { $0.source == nil }, by: \.removal.key.qualifiedResource)
         var reads: [(keys: KeySelection, after: UInt64, upTo: UInt64)] = []
         for group in unknown.values {
             let keys = group.map(\.removal.change.key).sorted { $0.lexicographicallyPrecedes($1) }
             let start = group.reduce(UInt64.max) { min($0, $1.podLoss ?? $1.burstStart.index) }
             let end = group.reduce(start) { max($0, $1.removal.removedAt ?? $1.removal.change.index) }
-            reads.append((KeySelection(.v3, .init(keys[0], .before(keys[keys.count - 1] + [0]))), max(start, 1) - 1, end))
+            reads.append(
+                (KeySelection(.v3, .init(keys[0], .before(keys[keys.count - 1] + [0]))), max(start, 1) - 1, end))
         }
         for (namespace, start) in heldNamespaces {
             for resource in RunState.workloadResources {
@@ -218,7 +234,8 @@ package struct Accident {
         guard old.created == member.removal.change.before?.created else { return }
         if [member.removal.change.index, member.removal.removedAt].contains(change.index) { changes.insert(change) }
         if change.index == member.removal.change.index { members[key]?.lastState = old }
-        if change.index > member.podLoss ?? .max, change.index < member.healthySource?.index ?? member.burstStart.index {
+        if change.index > member.podLoss ?? .max, change.index < member.healthySource?.index ?? member.burstStart.index
+        {
             members[key]?.healthySource = change
             changes.insert(change)
         }

@@ -20,16 +20,21 @@ struct Address: Hashable, Sendable {
     static func all(of key: ObjectKey, _ object: @autoclosure () -> JSONValue) -> [Address] {
         lazy var tree = object()
         func list(_ pool: Pool, _ values: [JSONValue?]) -> [Address] {
-            values.compactMap { $0?.scalarText }.filter { !["", "None", "0"].contains($0) }.map { Address(pool: pool, text: $0) }
+            values.compactMap { $0?.scalarText }.filter { !["", "None", "0"].contains($0) }.map {
+                Address(pool: pool, text: $0)
+            }
         }
-        func column(_ name: String, of rows: JSONValue?) -> [JSONValue?] { rows?.elements.map { $0.member(name) } ?? [] }
+        func column(_ name: String, of rows: JSONValue?) -> [JSONValue?] {
+            rows?.elements.map { $0.member(name) } ?? []
+        }
         func dualStack(_ name: String) -> [JSONValue?] {
             [tree.member("spec", name)] + (tree.member("spec", name + "s")?.elements ?? [])
         }
 
         switch key.qualifiedResource {
         case "services":
-            let ports = [tree.member("spec", "healthCheckNodePort")] + column("nodePort", of: tree.member("spec", "ports"))
+            let ports =
+                [tree.member("spec", "healthCheckNodePort")] + column("nodePort", of: tree.member("spec", "ports"))
             return list(.clusterIP, dualStack("clusterIP")) + list(.nodePort, ports)
                 + list(.loadBalancerIP, column("ip", of: tree.member("status", "loadBalancer", "ingress")))
         case "ipaddresses": return [Address(pool: .clusterIP, text: key.name)]
@@ -51,7 +56,8 @@ struct Address: Hashable, Sendable {
         guard let bytes = HostAndPort.bytes(ofAddress: String(parts.first ?? "")),
             let length = parts.count == 2 ? UInt8(parts[1]) : .max
         else { return nil }
-        return [bytes.count == 16] + (0..<min(Int(length), bytes.count * 8)).map { bytes[$0 / 8] & (0x80 >> UInt8($0 % 8)) != 0 }
+        return [bytes.count == 16]
+            + (0..<min(Int(length), bytes.count * 8)).map { bytes[$0 / 8] & (0x80 >> UInt8($0 % 8)) != 0 }
     }
 }
 
@@ -63,7 +69,8 @@ struct AddressHolders {
         for address in addresses { holders[address, default: []].append((key, modified)) }
     }
 
-    /// Returns another object that has the address. One that is unchanged since `released` may have shared it all along.
+    /// Returns another object that has the address. One that is unchanged since `released` may have shared it all
+    /// along.
     func holder(of address: Address, otherThan key: ObjectKey, released: Int64) -> ObjectKey? {
         let same =
             address.pool == .podRange

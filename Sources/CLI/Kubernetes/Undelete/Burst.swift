@@ -31,7 +31,9 @@ package struct Burst: Sendable {
         for deletion in deletions {
             let start = deletion.root.change
             while activity.first?.index ?? .max < start.index { latest = activity.removeFirst() }
-            holders.removeAll { $0.removedAt ?? $0.returnedAt ?? .max <= start.index || $0.change.age(at: start.time) > maxHold }
+            holders.removeAll {
+                $0.removedAt ?? $0.returnedAt ?? .max <= start.index || $0.change.age(at: start.time) > maxHold
+            }
             let isNear = latest.map { (.zero - maxPause...maxPause).contains($0.age(at: start.time)) } ?? false
             if let open = bursts.indices.last, isNear || !holders.isEmpty || bursts[open].last.index == start.index {
                 bursts[open].deletions.append(deletion)

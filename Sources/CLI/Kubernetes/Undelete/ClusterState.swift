@@ -43,7 +43,9 @@ package struct ClusterState {
         formats[key.qualifiedResource, default: [:]].merge([format: revision], uniquingKeysWith: max)
     }
 
-    package func hasFormat(of object: StoredObject) -> Bool { formats[object.key.qualifiedResource]?[object.format] != nil }
+    package func hasFormat(of object: StoredObject) -> Bool {
+        formats[object.key.qualifiedResource]?[object.format] != nil
+    }
 
     /// The result can grow with `objects`.
     package func keysToRead(for plan: UndeletePlan) -> Set<ObjectKey> {
@@ -60,13 +62,16 @@ package struct ClusterState {
         let keys = possibleKeys(of: owner, from: dependent)
         guard let object = keys.compactMap({ objects[$0] }).first else { return !keys.isEmpty }
         guard let found = object.node.metadata else { return false }
-        return found.uid != owner.uid || found.deletionTimestamp != nil && found.finalizers.contains("foregroundDeletion")
+        return found.uid != owner.uid
+            || found.deletionTimestamp != nil && found.finalizers.contains("foregroundDeletion")
     }
 
     /// A reference does not say whether the owner has a namespace.
     private func possibleKeys(of owner: ObjectMetadata.Owner, from dependent: ObjectKey) -> [ObjectKey] {
         if owner.isBuiltIn { return [dependent.namespace, ""].map(owner.builtInKey) }
         guard let plural = plurals["\(owner.group)/\(owner.kind)"] else { return [] }
-        return [dependent.namespace, ""].map { ObjectKey(group: owner.group, resource: plural, namespace: $0, name: owner.name) }
+        return [dependent.namespace, ""].map {
+            ObjectKey(group: owner.group, resource: plural, namespace: $0, name: owner.name)
+        }
     }
 }

@@ -27,7 +27,8 @@ package struct Removal: Sendable {
 
 /// One delete request, with everything that Kubernetes did in consequence.
 package struct Deletion: Sendable {
-    /// In order. The first one is the object that the request named. A key appears again if a controller recreated its object.
+    /// In order. The first one is the object that the request named. A key appears again if a controller recreated its
+    /// object.
     package private(set) var removals: [Removal]
     /// The changes by which surviving objects lost their reference to a removed owner, as with `--cascade=orphan`.
     package internal(set) var orphans: [ObjectKey: KeyChange] = [:]
@@ -57,10 +58,11 @@ package struct Deletion: Sendable {
         return part
     }
 
-    /// Returns the unreadable objects that may belong to the deletion: as dependents, or as contents that a finalizer holds.
+    /// Returns the unreadable objects that may belong to the deletion: as dependents, or as contents that a finalizer
+    /// holds.
     ///
-    /// That is likely for what changed in a terminating namespace or CRD, for a custom resource, and for what went next to one.
-    /// Operators own Secrets, which Kubernetes' own controllers do not.
+    /// That is likely for what changed in a terminating namespace or CRD, for a custom resource, and for what went next
+    /// to one. Operators own Secrets, which Kubernetes' own controllers do not.
     ///
     /// - Parameter unreadable: The last change of each one.
     func suspects(among unreadable: [ObjectKey: KeyChange]) -> [(key: ObjectKey, isLikely: Bool)] {
@@ -75,11 +77,14 @@ package struct Deletion: Sendable {
             }
             // A backup gives all changes one index, which is no evidence.
             let isDuring = last.index > root.change.index && last.index < root.returnedAt ?? .max
-            return (key, isDuring && (isInside || last.after == nil && (key.isCustom || operated.contains(key.namespace))))
+            return (
+                key, isDuring && (isInside || last.after == nil && (key.isCustom || operated.contains(key.namespace)))
+            )
         }
     }
 
-    /// The dependents that went while a finalizer held their owner: by its operator or by a person, not by the garbage collector.
+    /// The dependents that went while a finalizer held their owner: by its operator or by a person, not by the garbage
+    /// collector.
     var earlyDependents: Set<ObjectKey> {
         let index = ObjectIndex(removals.map(\.node))
         let early = removals.dropFirst().filter { removal in
@@ -94,10 +99,13 @@ package struct Deletion: Sendable {
     /// Whether the deletion may have taken more objects after a history that ends at `time`.
     package func mayContinue(after time: Int64) -> Bool {
         if root.key.isNamespace, root.removedAt != nil { return false }
-        return mayBeRunning(at: time) || removals.contains { $0.removedAt == nil && $0.returnedAt == nil && !$0.node.isDerived }
+        return mayBeRunning(at: time)
+            || removals.contains { $0.removedAt == nil && $0.returnedAt == nil && !$0.node.isDerived }
     }
 
-    package func mayBeRunning(at time: Int64) -> Bool { removals[removals.count - 1].change.age(at: time) <= Burst.maxPause }
+    package func mayBeRunning(at time: Int64) -> Bool {
+        removals[removals.count - 1].change.age(at: time) <= Burst.maxPause
+    }
 }
 
 extension [Deletion] {

@@ -4,7 +4,8 @@ import History
 /// Kubernetes' rules; see docs/architecture/undelete.md.
 package struct DeletionLog {
     package let prefix: String
-    /// For each key with a removal, the last change of an object that came after it, and whether that left the object alive.
+    /// For each key with a removal, the last change of an object that came after it, and whether that left the object
+    /// alive.
     private(set) var laterLives: [ObjectKey: (index: UInt64, isAlive: Bool)] = [:]
     /// The last change of each object whose metadata cannot be read, without values.
     private(set) var unreadable: [ObjectKey: KeyChange] = [:]
@@ -28,7 +29,9 @@ package struct DeletionLog {
     package func lastingKeys(for selection: DeletionSelection) -> [KeySelection] {
         let pods = ObjectKey(resource: "pods", namespace: selection.object?.home ?? selection.namespace, name: "")
         guard !pods.namespace.isEmpty else { return lastingKeys }
-        return keys(without: ObjectKey.ephemeralResources + ["pods"]) + [KeySelection(.v3, prefix: pods.bytes(prefix: prefix))]
+        return keys(without: ObjectKey.ephemeralResources + ["pods"]) + [
+            KeySelection(.v3, prefix: pods.bytes(prefix: prefix))
+        ]
     }
 
     private func keys(without resources: [String]) -> [KeySelection] {
@@ -79,7 +82,8 @@ package struct DeletionLog {
             removals[pending].removedAt = change.index
             removals[pending].removalTime = change.time
         } else if isAlive, old?.isTerminating != false {
-            guard let own = positions[key]?.last(where: { removals[$0].node.metadata?.uid == new?.metadata?.uid }) else { return }
+            guard let own = positions[key]?.last(where: { removals[$0].node.metadata?.uid == new?.metadata?.uid })
+            else { return }
             removals[own].returnedAt = change.index
         } else if isAlive, let old, let new, new.metadata != nil {
             let kept = new.owners.map(\.uid)
@@ -107,7 +111,8 @@ package struct DeletionLog {
         var removals = removals
         for (position, mark) in possibleMarks {
             guard let (release, number) = removals[position].key.helmVersion else { continue }
-            let next = ObjectKey(resource: release.resource, namespace: release.namespace, name: "\(release.name)\(number + 1)")
+            let next = ObjectKey(
+                resource: release.resource, namespace: release.namespace, name: "\(release.name)\(number + 1)")
             if unreadable[next] == nil { removals[position].change = mark }
         }
         // A Job that fails because its Pods are deleted just before it has not run its course.
@@ -154,7 +159,9 @@ package struct DeletionLog {
             let node = removal.node
             // A namespace or a CRD goes after its contents, but an owner may go long before its dependents.
             var parents = index.containers(of: node).filter { removal.change.index <= ordered[$0].removedAt ?? .max }
-            if let service = node.service.flatMap({ index[$0] }), removal.change.objectExisted(before: ordered[service].change) {
+            if let service = node.service.flatMap({ index[$0] }),
+                removal.change.objectExisted(before: ordered[service].change)
+            {
                 parents.append(service)
             }
             if let host = removal.host.flatMap({ index[$0] }) { parents.append(host) }
@@ -165,7 +172,11 @@ package struct DeletionLog {
             if owners.count == node.owners.count, let last = owners.max() { causes.append(last) }
 
             let number = causes.min() ?? deletions.count
-            if number == deletions.count { deletions.append(Deletion(removal)) } else { deletions[number].append(removal) }
+            if number == deletions.count {
+                deletions.append(Deletion(removal))
+            } else {
+                deletions[number].append(removal)
+            }
             index.add(node, at: deletionOf.count)
             deletionOf.append(number)
         }

@@ -62,12 +62,15 @@ package struct DeletionSelection: Sendable {
         return deletion.filter { $0.change.index >= index && keys.contains($0.key) }
     }
 
-    /// The matching objects and their Helm releases, all that they took along, and the owners and containers without which those cannot stay.
+    /// The matching objects and their Helm releases, all that they took along, and the owners and containers without
+    /// which those cannot stay.
     private func selectedKeys(among removals: [Removal]) -> Set<ObjectKey> {
         let nodes = removals.map(\.node)
         let kinship = Kinship(removals)
         let releases = Set(nodes.filter(matches).compactMap(\.helmRelease))
-        let matching = nodes.filter { matches($0) || releases.contains($0.key.helmVersion?.release.qualifiedName ?? "") }
+        let matching = nodes.filter {
+            matches($0) || releases.contains($0.key.helmVersion?.release.qualifiedName ?? "")
+        }
         let taken = kinship.descendants(of: matching.map(\.key))
         let keys = kinship.ancestors(of: taken.filter { namespace.isEmpty || ["", namespace].contains($0.namespace) })
         return keys.union(nodes.map(\.key).filter { $0.isNamespaceDefault && $0.containers.allSatisfy(keys.contains) })

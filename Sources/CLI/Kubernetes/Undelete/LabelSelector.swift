@@ -21,7 +21,8 @@ package struct LabelSelector: Sendable {
             } else if let match = rest.prefixMatch(of: #/ *([\w./-]+) *(==|!=|=) *([\w.-]*) *,/#)
                 ?? rest.prefixMatch(of: #/ *([\w./-]+) +(in|notin) *\(([\w., -]*)\) *,/#)
             {
-                let values = match.3.filter { $0 != " " }.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
+                let values = match.3.filter { $0 != " " }.split(separator: ",", omittingEmptySubsequences: false).map(
+                    String.init)
                 requirements.append(
                     Requirement(name: String(match.1), values: values, isNegated: ["!=", "notin"].contains(match.2)))
                 rest = rest[match.range.upperBound...]

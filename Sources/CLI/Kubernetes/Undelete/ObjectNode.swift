@@ -5,7 +5,8 @@ package struct ObjectNode: Equatable, Sendable {
     package let key: ObjectKey
     /// Nil if the value is encrypted, or in an unknown encoding.
     package let metadata: ObjectMetadata?
-    /// The Service of an Endpoints or IPAddress object. kube-apiserver deletes them together, without an owner reference.
+    /// The Service of an Endpoints or IPAddress object. kube-apiserver deletes them together, without an owner
+    /// reference.
     package let service: ObjectKey?
     /// The Node of a Pod that Kubernetes has marked as failed because that Node is gone. The Pod's deletion follows.
     let lostHost: ObjectKey?
@@ -16,10 +17,12 @@ package struct ObjectNode: Equatable, Sendable {
         lostHost = key.qualifiedResource == "pods" ? Self.lostHost(ofPod: value) : nil
         if key.qualifiedResource == "endpoints" {
             service = ObjectKey(resource: "services", namespace: key.namespace, name: key.name)
-        } else if key.qualifiedResource == "ipaddresses", let parent = KubernetesObject(value)?.tree.member("spec", "parentRef"),
+        } else if key.qualifiedResource == "ipaddresses",
+            let parent = KubernetesObject(value)?.tree.member("spec", "parentRef"),
             parent.member("resource")?.scalarText == "services", let name = parent.member("name")?.scalarText
         {
-            service = ObjectKey(resource: "services", namespace: parent.member("namespace")?.scalarText ?? "", name: name)
+            service = ObjectKey(
+                resource: "services", namespace: parent.member("namespace")?.scalarText ?? "", name: name)
         } else {
             service = nil
         }
@@ -41,7 +44,8 @@ package struct ObjectNode: Equatable, Sendable {
     /// Includes the ServiceAccount of a token Secret, which an annotation names.
     package var owners: [ObjectMetadata.Owner] {
         guard let metadata else { return [] }
-        guard metadata.owners.isEmpty, metadata.isSecret, let uid = metadata.annotations["kubernetes.io/service-account.uid"],
+        guard metadata.owners.isEmpty, metadata.isSecret,
+            let uid = metadata.annotations["kubernetes.io/service-account.uid"],
             let name = metadata.annotations["kubernetes.io/service-account.name"]
         else { return metadata.owners }
         return [ObjectMetadata.Owner(apiVersion: "v1", kind: "ServiceAccount", name: name, uid: uid)]
@@ -58,7 +62,8 @@ package struct ObjectNode: Equatable, Sendable {
         switch key.qualifiedResource {
         case "pods": makers = ["ReplicaSet", "StatefulSet", "DaemonSet", "Job", "ReplicationController", "Node"]
         case "endpointslices": makers = ["Service", "Endpoints"]
-        case "apiservices.apiregistration.k8s.io": return metadata?.labels["kube-aggregator.kubernetes.io/automanaged"] != nil
+        case "apiservices.apiregistration.k8s.io":
+            return metadata?.labels["kube-aggregator.kubernetes.io/automanaged"] != nil
         default: return key.qualifiedResource == "ipaddresses" && service != nil
         }
         return owners.contains { $0.isBuiltIn && makers.contains($0.kind) }
@@ -89,7 +94,8 @@ package struct ObjectNode: Equatable, Sendable {
             return true
         }
         let isDeclared = isMarked(
-            "kubectl.kubernetes.io/last-applied-configuration", "meta.helm.sh/release-name", "argocd.argoproj.io/tracking-id",
+            "kubectl.kubernetes.io/last-applied-configuration", "meta.helm.sh/release-name",
+            "argocd.argoproj.io/tracking-id",
             "kustomize.toolkit.fluxcd.io/name")
         return !isDeclared && (isFinished || tree.member("spec", "restartPolicy")?.scalarText == "Never")
     }
@@ -108,7 +114,8 @@ extension ObjectKey {
 
     var isCustom: Bool { !["", "apiextensions.k8s.io", "apiregistration.k8s.io"].contains(group) }
 
-    /// Whether the object holds data that its owner would replace with something else, such as a new password or an empty volume.
+    /// Whether the object holds data that its owner would replace with something else, such as a new password or an
+    /// empty volume.
     package var holdsData: Bool { ["secrets", "configmaps", "persistentvolumeclaims"].contains(qualifiedResource) }
 
     /// Splits one version of a Helm release, such as `sh.helm.release.v1.shop.v3`, before its number.
@@ -131,19 +138,23 @@ extension ObjectKey {
             + (isCustom ? [ObjectKey(crd: qualifiedResource)] : [])
     }
 
-    package init(crd name: String) { self.init(group: "apiextensions.k8s.io", resource: "customresourcedefinitions", name: name) }
+    package init(crd name: String) {
+        self.init(group: "apiextensions.k8s.io", resource: "customresourcedefinitions", name: name)
+    }
 
     /// Whether the control plane may create the object for its own use, whenever it is absent.
     var isSystemDefault: Bool {
         let configMaps = ["extension-apiserver-authentication", "kube-apiserver-legacy-service-account-token-tracking"]
         return namespace == "kube-system"
-            && (qualifiedResource == "serviceaccounts" || qualifiedResource == "configmaps" && configMaps.contains(name))
+            && (qualifiedResource == "serviceaccounts"
+                || qualifiedResource == "configmaps" && configMaps.contains(name))
     }
 
     /// Whether controllers create the object as soon as its namespace is active.
     package var isNamespaceDefault: Bool {
         group.isEmpty
-            && ((resource, name) == ("serviceaccounts", "default") || (resource, name) == ("configmaps", "kube-root-ca.crt"))
+            && ((resource, name) == ("serviceaccounts", "default")
+                || (resource, name) == ("configmaps", "kube-root-ca.crt"))
     }
 }
 
@@ -182,15 +193,19 @@ struct ObjectIndex {
     /// The UID of an encrypted owner cannot be read, so it is recognised by its name and by the stem of its kind.
     func position(of owner: ObjectMetadata.Owner, from dependent: ObjectKey) -> Int? {
         // An object in a namespace owns nothing outside it.
-        if let found = byUID[owner.uid] { return ["", dependent.namespace].contains(found.namespace) ? found.position : nil }
+        if let found = byUID[owner.uid] {
+            return ["", dependent.namespace].contains(found.namespace) ? found.position : nil
+        }
         return encryptedByName[owner.name]?.last {
-            ["", dependent.namespace].contains($0.namespace) && $0.resource.hasPrefix(String(owner.kind.lowercased().dropLast()))
+            ["", dependent.namespace].contains($0.namespace)
+                && $0.resource.hasPrefix(String(owner.kind.lowercased().dropLast()))
         }.flatMap { byKey[$0] }
     }
 
     /// Those of the object's owners that are in the index, counting its Service as one.
     func owners(of node: ObjectNode) -> [Int] {
-        node.owners.compactMap { position(of: $0, from: node.key) } + (node.service.flatMap { byKey[$0] }.map { [$0] } ?? [])
+        node.owners.compactMap { position(of: $0, from: node.key) }
+            + (node.service.flatMap { byKey[$0] }.map { [$0] } ?? [])
     }
 
     func containers(of node: ObjectNode) -> [Int] { node.key.containers.compactMap { byKey[$0] } }

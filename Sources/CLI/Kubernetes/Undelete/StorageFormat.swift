@@ -30,8 +30,8 @@ enum StorageFormat: Hashable, Sendable {
 
     private var isEncrypted: Bool { if case .encrypted = self { true } else { false } }
 
-    /// Returns the reason to believe that kube-apiserver cannot decode the format any more. Its configuration is not in the
-    /// store, so the evidence is how the other objects of the resource are stored.
+    /// Returns the reason to believe that kube-apiserver cannot decode the format any more. Its configuration is not in
+    /// the store, so the evidence is how the other objects of the resource are stored.
     ///
     /// - Parameters:
     ///   - present: The formats of those objects, each with the revision of its last write.
@@ -41,7 +41,8 @@ enum StorageFormat: Hashable, Sendable {
         guard present[self] == nil else { return nil }
         let isAbandoned = present.values.contains { $0 > revision }
         switch self {
-        case .encrypted(let provider) where isAbandoned: return "no object of its kind is encrypted with \(provider) any more"
+        case .encrypted(let provider) where isAbandoned:
+            return "no object of its kind is encrypted with \(provider) any more"
         case .prerelease(let apiVersion, let kind)
         where isAbandoned || APITypes.fields(apiVersion: apiVersion, kind: kind).count == 1:
             return "no object is stored as \(apiVersion) any more"
@@ -67,11 +68,13 @@ struct ResourceDefinition: Sendable {
         let stored = tree.member("status", "storedVersions")?.elements
         kind = tree.member("spec", "names", "kind")?.scalarText
         isNamespaced = tree.member("spec", "scope")?.scalarText.map { $0 != "Cluster" }
-        versions = defined.compactMap { $0.member("name") }.filter { stored?.contains($0) ?? true }.compactMap(\.scalarText)
+        versions = defined.compactMap { $0.member("name") }.filter { stored?.contains($0) ?? true }.compactMap(
+            \.scalarText)
         storageVersion = defined.first { $0.member("storage") == .bool(true) }?.member("name")?.scalarText
         let conversion = tree.member("spec", "conversion")
         let service =
-            conversion?.member("webhookClientConfig", "service") ?? conversion?.member("webhook", "clientConfig", "service")
+            conversion?.member("webhookClientConfig", "service")
+            ?? conversion?.member("webhook", "clientConfig", "service")
         converter = service?.member("name")?.scalarText.map {
             ObjectKey(resource: "services", namespace: service?.member("namespace")?.scalarText ?? "", name: $0)
         }
@@ -83,7 +86,9 @@ struct ResourceDefinition: Sendable {
         guard let metadata = node.metadata else { return nil }
         let version = String(metadata.apiVersion.split(separator: "/").last ?? "")
         if let kind, kind != metadata.kind { return "its CRD defines the kind \(kind) now" }
-        if !versions.isEmpty, !versions.contains(version) { return "its CRD does not store the version \(version) any more" }
+        if !versions.isEmpty, !versions.contains(version) {
+            return "its CRD does not store the version \(version) any more"
+        }
         guard version != storageVersion, let converter, !exists(converter) else { return nil }
         return "the Service \(converter.qualifiedName), which converts its version \(version), is gone"
     }

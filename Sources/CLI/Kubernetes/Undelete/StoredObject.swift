@@ -1,7 +1,8 @@
 import GoCompat
 import History
 
-/// One state of an object, with the fields that an undelete looks at. The decoded tree is not kept, because it is large.
+/// One state of an object, with the fields that an undelete looks at. The decoded tree is not kept, because it is
+/// large.
 package struct StoredObject: Sendable {
     package let node: ObjectNode
     package let state: KeyState
@@ -38,7 +39,9 @@ package struct StoredObject: Sendable {
     package init(_ key: ObjectKey, _ state: KeyState) {
         lazy var tree = ObjectDecoder.decode(state.value) ?? .null
         func bound(_ resource: String, _ field: String) -> ObjectKey? {
-            tree.member("spec", field)?.scalarText.flatMap { $0.isEmpty ? nil : ObjectKey(resource: resource, name: $0) }
+            tree.member("spec", field)?.scalarText.flatMap {
+                $0.isEmpty ? nil : ObjectKey(resource: resource, name: $0)
+            }
         }
         self.state = state
         node = ObjectNode(key, value: state.value)
@@ -59,7 +62,8 @@ package struct StoredObject: Sendable {
         case "services": hasSelector = tree.member("spec", "selector")?.members.isEmpty == false
         case "namespaces": hasFinalizer = tree.member("spec", "finalizers")?.elements.isEmpty == false
         case "serviceaccounts":
-            isCustomized = tree.members.count != 3 || ["labels", "annotations"].contains { tree.member("metadata", $0) != nil }
+            isCustomized =
+                tree.members.count != 3 || ["labels", "annotations"].contains { tree.member("metadata", $0) != nil }
         case let resource where RunState.workloadResources.contains(resource): run = RunState(key, tree)
         default: if key.isCRD { definition = ResourceDefinition(tree) }
         }
@@ -74,7 +78,8 @@ struct Volume: Sendable {
 
     init(_ tree: JSONValue) {
         func field(_ name: String) -> String { tree.member("spec", "claimRef", name)?.scalarText ?? "" }
-        deletesStorage = ["Delete", "Recycle"].contains(tree.member("spec", "persistentVolumeReclaimPolicy")?.scalarText)
+        deletesStorage = ["Delete", "Recycle"].contains(
+            tree.member("spec", "persistentVolumeReclaimPolicy")?.scalarText)
         let key = ObjectKey(resource: "persistentvolumeclaims", namespace: field("namespace"), name: field("name"))
         claim = field("uid").isEmpty ? nil : (key, field("uid"))
     }
@@ -82,7 +87,9 @@ struct Volume: Sendable {
 
 /// The numbers of Pods that a workload asks for and reports. A Pod counts as a workload with itself as its only Pod.
 struct RunState: Sendable {
-    static let workloadResources = ["deployments", "replicasets", "replicationcontrollers", "statefulsets", "daemonsets", "jobs"]
+    static let workloadResources = [
+        "deployments", "replicasets", "replicationcontrollers", "statefulsets", "daemonsets", "jobs",
+    ]
 
     private(set) var desired = 0
     private(set) var active = 0
@@ -111,11 +118,13 @@ struct RunState: Sendable {
             hasFailed = conditions.contains { $0 == "Failed" || $0 == "FailureTarget" }
             isFinished = hasFailed || conditions.contains { $0 == "Complete" || $0 == "SuccessCriteriaMet" }
             successes = status("succeeded")
-            failures = status("failed") + (tree.member("status", "uncountedTerminatedPods", "failed")?.elements.count ?? 0)
+            failures =
+                status("failed") + (tree.member("status", "uncountedTerminatedPods", "failed")?.elements.count ?? 0)
             guard !isFinished, tree.member("spec", "suspend") != .bool(true) else { return }
             // Without `completions`, no Pod starts after the first success.
             let left =
-                tree.member("spec", "completions")?.count.map { $0 - status("succeeded") } ?? (status("succeeded") > 0 ? 0 : .max)
+                tree.member("spec", "completions")?.count.map { $0 - status("succeeded") }
+                ?? (status("succeeded") > 0 ? 0 : .max)
             desired = min(tree.member("spec", "parallelism")?.count ?? 1, left)
             active = status("active")
             ready = status("ready")

@@ -1,6 +1,7 @@
 import GoCompat
 
-/// The edits that an undelete makes to a stored object. They keep all other fields, and return nil for an unreadable value.
+/// The edits that an undelete makes to a stored object. They keep all other fields, and return nil for an unreadable
+/// value.
 enum StoredValueEdit {
     /// The field numbers of `raw` in the envelope, of `metadata` in the object, and of `ownerReferences` in that.
     private static let raw = 2
@@ -21,21 +22,26 @@ enum StoredValueEdit {
         return editProtobuf(value, field: metadata) { ProtobufMessage.replacing(owners, in: $0, with: references) }
     }
 
-    /// Returns the Pod with the status of a new one. That includes the QoS class, which kube-apiserver lets no kubelet change.
+    /// Returns the Pod with the status of a new one. That includes the QoS class, which kube-apiserver lets no kubelet
+    /// change.
     static func resettingStatus(ofPod value: [UInt8]) -> [UInt8]? {
         if case .json = StoredValue(value) {
             return editJSON(value, member: "status") {
-                JSONValue.object([]).setting("phase", to: JSONValue("Pending")).setting("qosClass", to: $0?.member("qosClass"))
+                JSONValue.object([]).setting("phase", to: JSONValue("Pending")).setting(
+                    "qosClass", to: $0?.member("qosClass"))
             }
         }
         return editProtobuf(value, field: status) { old in
-            let kept = ProtobufMessage.replacing(qosClass, in: [], with: ProtobufMessage(old)?.repeated(qosClass) ?? []) ?? []
+            let kept =
+                ProtobufMessage.replacing(qosClass, in: [], with: ProtobufMessage(old)?.repeated(qosClass) ?? []) ?? []
             return ProtobufMessage.replacing(phase, in: kept[...], with: [ArraySlice("Pending".utf8)])
         }
     }
 
-    private static func editProtobuf(_ value: [UInt8], field: Int, _ edit: (ArraySlice<UInt8>) -> [UInt8]?) -> [UInt8]? {
-        guard case .protobuf(_, _, let body) = StoredValue(value), let new = ProtobufMessage(body)?.bytes(field).flatMap(edit),
+    private static func editProtobuf(_ value: [UInt8], field: Int, _ edit: (ArraySlice<UInt8>) -> [UInt8]?) -> [UInt8]?
+    {
+        guard case .protobuf(_, _, let body) = StoredValue(value),
+            let new = ProtobufMessage(body)?.bytes(field).flatMap(edit),
             let object = ProtobufMessage.replacing(field, in: body, with: [new[...]]),
             let envelope = ProtobufMessage.replacing(raw, in: value.dropFirst(4), with: [object[...]])
         else { return nil }

@@ -19,7 +19,8 @@ package struct UndeletePlan {
         case adopt
         /// The Pod is terminating, which a kubelet never cancels. It is restored once it is gone.
         case stopping
-        /// It is, or belongs to, a Pod whose stopped containers may still be on its node. It is restored after `cleanupPeriod`.
+        /// It is, or belongs to, a Pod whose stopped containers may still be on its node. It is restored after
+        /// `cleanupPeriod`.
         case awaitsCleanup
         /// The object is back.
         case present
@@ -117,10 +118,12 @@ package struct UndeletePlan {
         fileprivate var isBack: Bool { verdict.isPending || verdict == .present }
     }
 
-    /// A kubelet removes the containers of deleted Pods once a minute. Until then, it takes their exit for that of the restored Pod.
+    /// A kubelet removes the containers of deleted Pods once a minute. Until then, it takes their exit for that of the
+    /// restored Pod.
     private static let cleanupPeriod = Duration.seconds(70)
 
-    /// In the order of their creation. A Deployment that saw its new ReplicaSet before the old one would scale it up fully.
+    /// In the order of their creation. A Deployment that saw its new ReplicaSet before the old one would scale it up
+    /// fully.
     package private(set) var items: [Item]
     package let order: WriteOrder
     private let index: ObjectIndex
@@ -133,7 +136,9 @@ package struct UndeletePlan {
             items.append(Item(target: StoredObject(key, state), change: member.removal.change, member: member))
         }
         for (key, change) in accident.orphans {
-            if let state = change.before { items.append(Item(target: StoredObject(key, state), change: change, member: nil)) }
+            if let state = change.before {
+                items.append(Item(target: StoredObject(key, state), change: change, member: nil))
+            }
         }
         items.sort {
             ($0.target.state.created, $0.key.qualifiedName, $0.key.resource) < (
@@ -149,7 +154,9 @@ package struct UndeletePlan {
         }
         let deleted = items.indices.filter { items[$0].member != nil }
         for case (let deployment?, let sets) in Dictionary(grouping: deleted, by: { items[$0].target.deployment }) {
-            guard index[deployment] != nil, sets.count(where: { items[$0].target.run.desired > 0 }) > 1 else { continue }
+            guard index[deployment] != nil, sets.count(where: { items[$0].target.run.desired > 0 }) > 1 else {
+                continue
+            }
             for position in sets { items[position].defersOwners = true }
         }
         self.items = items
@@ -160,10 +167,13 @@ package struct UndeletePlan {
 
     /// The owners that are not part of the accident, each with a dependent.
     package var outsideOwners: [(owner: ObjectMetadata.Owner, dependent: ObjectKey)] {
-        items.flatMap { item in item.node.owners.filter { index.position(of: $0, from: item.key) == nil }.map { ($0, item.key) } }
+        items.flatMap { item in
+            item.node.owners.filter { index.position(of: $0, from: item.key) == nil }.map { ($0, item.key) }
+        }
     }
 
-    /// The prefixes of the keys whose objects may be in the way of an absent one: by an address, or as its Helm release.
+    /// The prefixes of the keys whose objects may be in the way of an absent one: by an address, or as its Helm
+    /// release.
     package func rivalPrefixes(isAbsent: (ObjectKey) -> Bool) -> Set<ObjectKey> {
         var resources = Set(
             items.filter { !$0.target.addresses.isEmpty && !$0.node.isDerived && isAbsent($0.key) }.map(\.key.resource))
@@ -176,13 +186,15 @@ package struct UndeletePlan {
 
     /// For each item, the number of pauses that must precede its write.
     ///
-    /// A garbage collector that notices an object before its owner examines that owner, and deletes it if it remembers the owner's
-    /// own owner as absent. So the third level waits until the second is known. Objects that hold data cannot wait, because their
-    /// owner would replace them. They come at once, and their owner references after the last wave.
+    /// A garbage collector that notices an object before its owner examines that owner, and deletes it if it remembers
+    /// the owner's own owner as absent. So the third level waits until the second is known. Objects that hold data
+    /// cannot wait, because their owner would replace them. They come at once, and their owner references after the
+    /// last wave.
     ///
-    /// Watches of two kinds have no common order, and a Deployment whose controller has not seen its ReplicaSets scales the new one
-    /// up fully. So those of a rollout come a wave ahead, without owners, and with the passive objects. All others wait together,
-    /// because an operator may own the Deployment, and an encrypted object may depend on any of them.
+    /// Watches of two kinds have no common order, and a Deployment whose controller has not seen its ReplicaSets scales
+    /// the new one up fully. So those of a rollout come a wave ahead, without owners, and with the passive objects. All
+    /// others wait together, because an operator may own the Deployment, and an encrypted object may depend on any of
+    /// them.
     package var waves: [Int] {
         var waves = items.map { _ in 0 }
         let hasRollout = items.contains { $0.isInRollout && $0.verdict == .restore }
@@ -203,8 +215,11 @@ package struct UndeletePlan {
     package var urgentKeys: Set<ObjectKey> {
         var keys: Set<ObjectKey> = []
         for item in order.positions.map({ items[$0] }) where item.verdict.isWrite {
-            let isHeld = item.verdict == .rescue && (item.key.isContainer || item.key.resource == "persistentvolumeclaims")
-            if isHeld || item.key.isNamespaceDefault && item.key.containers.allSatisfy(keys.contains) { keys.insert(item.key) }
+            let isHeld =
+                item.verdict == .rescue && (item.key.isContainer || item.key.resource == "persistentvolumeclaims")
+            if isHeld || item.key.isNamespaceDefault && item.key.containers.allSatisfy(keys.contains) {
+                keys.insert(item.key)
+            }
         }
         return keys
     }
@@ -217,7 +232,9 @@ package struct UndeletePlan {
         checkAddresses(cluster)
         for position in order.positions where items[position].verdict.isPending {
             let item = items[position]
-            if let verdict = missingParent(item, cluster) ?? volumeConflict(item, cluster) ?? decodingConflict(item, cluster) {
+            if let verdict = missingParent(item, cluster) ?? volumeConflict(item, cluster)
+                ?? decodingConflict(item, cluster)
+            {
                 items[position].verdict = verdict
             } else if item.verdict == .restore, awaitsCleanup(item, cluster) {
                 items[position].verdict = .awaitsCleanup
@@ -230,7 +247,8 @@ package struct UndeletePlan {
         guard item.target.canEnd, item.target.binding != nil, !item.target.run.isFinished else { return false }
         let end = cluster.lastSeen[item.key] ?? item.member?.removal.removalTime ?? item.change.time
         // The lower bound limits the wait if this host's clock is behind.
-        return (.zero - Self.cleanupPeriod..<Self.cleanupPeriod).contains(.nanoseconds(cluster.time) - .nanoseconds(end))
+        return (.zero - Self.cleanupPeriod..<Self.cleanupPeriod).contains(
+            .nanoseconds(cluster.time) - .nanoseconds(end))
     }
 
     private func ownVerdict(_ item: Item, _ cluster: ClusterState) -> Verdict {
@@ -238,10 +256,14 @@ package struct UndeletePlan {
         if item.node.isDerived || service?.hasSelector == true { return .regenerated }
         let current = cluster.objects[item.key]
         if current?.state.value == item.target.state.value { return .present }
-        guard let member = item.member else { return orphanVerdict(item, current, isWritten: cluster.written.contains(item.key)) }
+        guard let member = item.member else {
+            return orphanVerdict(item, current, isWritten: cluster.written.contains(item.key))
+        }
         // Such as the Job with which a finalizer or a hook cleans up.
         let isHook = item.node.metadata?.annotations["helm.sh/hook"]?.contains("delete") == true
-        guard item.change.objectExisted(before: isHook ? member.burstStart : member.deletionStart) else { return .transient }
+        guard item.change.objectExisted(before: isHook ? member.burstStart : member.deletionStart) else {
+            return .transient
+        }
         guard let current else {
             if let rival = member.rivalIndex { return .ambiguous(rival) }
             return laterDeletion(item, member, cluster) ?? (isReinstalled(item, cluster) ? .reinstalled : .restore)
@@ -284,14 +306,18 @@ package struct UndeletePlan {
         let owners = index.owners(of: item.node).map { items[$0] }
         if owners.contains(where: { $0.verdict == .cleanedUp }) { return true }
         guard item.key.qualifiedResource == "jobs" else { return member.removal.isDisposable }
-        if member.sequel == .deleted(wasRunning: true) { return owners.contains { spec($0, "concurrencyPolicy") == "Replace" } }
+        if member.sequel == .deleted(wasRunning: true) {
+            return owners.contains { spec($0, "concurrencyPolicy") == "Replace" }
+        }
         return member.removal.isDisposable || member.removal.hasTTL
     }
 
     private func isReinstalled(_ item: Item, _ cluster: ClusterState) -> Bool {
         guard let (release, number) = item.key.helmVersion else { return false }
         return cluster.objects.values.contains { other in
-            guard let version = other.key.helmVersion, version.release == release, version.number < number else { return false }
+            guard let version = other.key.helmVersion, version.release == release, version.number < number else {
+                return false
+            }
             return other.state.created > item.lastRevision && self[other.key]?.verdict != .present
         }
     }
@@ -300,7 +326,8 @@ package struct UndeletePlan {
         if item.key.isNamespaceDefault { return !item.target.isCustomized }
         // A token Secret is valid only for the old ServiceAccount.
         if item.key.isSystemDefault {
-            return !item.target.isCustomized && !items.contains { $0.node.owners.contains { $0.uid == item.node.metadata?.uid } }
+            return !item.target.isCustomized
+                && !items.contains { $0.node.owners.contains { $0.uid == item.node.metadata?.uid } }
         }
         return !item.key.holdsData && !other.owners.isEmpty && other.owners.map(\.uid) == item.node.owners.map(\.uid)
     }
@@ -339,20 +366,27 @@ package struct UndeletePlan {
         for container in item.key.containers {
             if future(container, cluster) == nil { return .needsContainer(container) }
             if container.isNamespace, !options.isForced {
-                let uids = Set([item.member?.namespaceUID, future(container, cluster)?.node.metadata?.uid].compactMap { $0 })
+                let uids = Set(
+                    [item.member?.namespaceUID, future(container, cluster)?.node.metadata?.uid].compactMap { $0 })
                 if uids.count > 1 || self[container]?.verdict == .replaced { return .namespaceReplaced }
             }
         }
         let absent = item.node.owners.filter { owner in
-            guard let position = index.position(of: owner, from: item.key) else { return cluster.lacks(owner, of: item.key) }
+            guard let position = index.position(of: owner, from: item.key) else {
+                return cluster.lacks(owner, of: item.key)
+            }
             return items[position].member == nil ? cluster.objects[items[position].key] == nil : !items[position].isBack
         }
         // The garbage collector keeps an object as long as one of its owners exists.
         if let owner = absent.first, item.member == nil || absent.count == item.node.owners.count {
             return .needsOwner("\(owner.kind) \(owner.name)")
         }
-        if let service = item.node.service, self[service]?.isBack == false { return .needsOwner("Service \(service.name)") }
-        guard item.key.resource == "pods", let host = item.target.binding, future(host, cluster) == nil else { return nil }
+        if let service = item.node.service, self[service]?.isBack == false {
+            return .needsOwner("Service \(service.name)")
+        }
+        guard item.key.resource == "pods", let host = item.target.binding, future(host, cluster) == nil else {
+            return nil
+        }
         return .needsNode(host)
     }
 
@@ -393,13 +427,17 @@ package struct UndeletePlan {
             notes.append("it may run at once if it has missed a run")
         }
         if item.key.qualifiedResource == "nodes" { notes.append("its machine may have been removed on purpose") }
-        if item.key.qualifiedResource == "pods", item.target.hasFailed { notes.append("it had already failed, and will not run") }
+        if item.key.qualifiedResource == "pods", item.target.hasFailed {
+            notes.append("it had already failed, and will not run")
+        }
         if item.target.canEnd, item.target.binding != nil, !item.target.run.isFinished {
             notes.append("it had not finished, and starts again from the beginning")
         }
         if let member = item.member {
             if member.isEarly { notes.append("it was deleted while its owner still existed, perhaps on purpose") }
-            if member.isEdited { notes.append("it loses the changes made after the accident began, which `kube history` shows") }
+            if member.isEdited {
+                notes.append("it loses the changes made after the accident began, which `kube history` shows")
+            }
         }
         let text = notes.compactMap { $0 }.joined(separator: "; ")
         return text.isEmpty ? nil : text
@@ -408,7 +446,8 @@ package struct UndeletePlan {
     /// The claims that are back without their volumes.
     package func lostClaims(in cluster: ClusterState) -> [ObjectKey] {
         items.filter { item in
-            guard item.verdict == .present, let volume = item.target.binding, volume.resource == "persistentvolumes" else {
+            guard item.verdict == .present, let volume = item.target.binding, volume.resource == "persistentvolumes"
+            else {
                 return false
             }
             return cluster.objects[volume] == nil
@@ -418,11 +457,14 @@ package struct UndeletePlan {
     private func storageCaveat(for item: Item, _ cluster: ClusterState) -> String? {
         if item.node.metadata == nil {
             let reason =
-                StoredValue.isEncrypted(item.target.state.value) ? "encrypted at rest, and needs its old key" : "not readable"
+                StoredValue.isEncrypted(item.target.state.value)
+                ? "encrypted at rest, and needs its old key" : "not readable"
             return "\(reason); restored byte for byte, with any deletionTimestamp that it had"
         }
         guard item.verdict == .restore else { return nil }
-        if item.target.volume?.deletesStorage == true { return "its reclaim policy is Delete, so its storage may be gone" }
+        if item.target.volume?.deletesStorage == true {
+            return "its reclaim policy is Delete, so its storage may be gone"
+        }
         guard let key = item.target.binding, key.resource == "persistentvolumes" else { return nil }
         guard let volume = future(key, cluster)?.volume else {
             return "its volume \(key.name) is gone, and probably its storage; the claim will be Lost"

@@ -1,7 +1,8 @@
 import GoCompat
 import History
 
-/// Tells whether the workloads of an accident run again: those that it deleted, and those in the namespaces that it began to empty.
+/// Tells whether the workloads of an accident run again: those that it deleted, and those in the namespaces that it
+/// began to empty.
 ///
 /// It counts Pods, because the status of a restored workload is the old one until its controller has seen it.
 package struct WorkloadCheck {
@@ -29,7 +30,8 @@ package struct WorkloadCheck {
     package enum Repair: Sendable {
         /// The Job has counted its deleted Pods as failures, and gets this earlier state back.
         case reset(StoredObject, to: KeyState)
-        /// A controller counts the Pods that a terminating namespace rejects as created, and then waits to see that many.
+        /// A controller counts the Pods that a terminating namespace rejects as created, and then waits to see that
+        /// many.
         case wake(StoredObject, missingPods: Int)
 
         package var key: ObjectKey {
@@ -59,7 +61,9 @@ package struct WorkloadCheck {
         lostPods = Self.countPods(before)
     }
 
-    private static func isWorkload(_ key: ObjectKey) -> Bool { RunState.workloadResources.contains(key.qualifiedResource) }
+    private static func isWorkload(_ key: ObjectKey) -> Bool {
+        RunState.workloadResources.contains(key.qualifiedResource)
+    }
 
     /// Counts each Pod for itself, for its controller, and for the Deployment of that.
     private static func countPods(_ objects: [ObjectKey: StoredObject]) -> [ObjectKey: PodCount] {
@@ -113,7 +117,8 @@ package struct WorkloadCheck {
                 active: min(max(old.active, lostPods[key]?.active ?? 0), object.run.desired),
                 ready: min(max(old.ready, lostPods[key]?.ready ?? 0), object.run.desired))
             let shortfall = Shortfall(
-                key: key, wanted: wanted, found: pods[key] ?? PodCount(), hasFailed: object.run.hasFailed && !old.hasFailed,
+                key: key, wanted: wanted, found: pods[key] ?? PodCount(),
+                hasFailed: object.run.hasFailed && !old.hasFailed,
                 lacksVolume: blocked[key] != nil)
             // The Pods of a Job come and go, so progress counts too.
             let hasProgressed = object.run.successes > old.successes && shortfall.found.active > 0
@@ -123,7 +128,8 @@ package struct WorkloadCheck {
 
     /// The Jobs that have counted a success of a Pod that the accident stopped.
     ///
-    /// Many programs exit with 0 on SIGTERM. Such a Job is only named: the Pod may as well have finished work that must not run twice.
+    /// Many programs exit with 0 on SIGTERM. Such a Job is only named: the Pod may as well have finished work that must
+    /// not run twice.
     package func interruptedJobs(of plan: UndeletePlan, in cluster: ClusterState) -> [ObjectKey] {
         let start = plan.items.filter { $0.key.resource == "pods" }.map(\.change.revision).min() ?? 0
         let laterPods = Self.countPods(cluster.objects.filter { $0.value.state.modified > start })
@@ -141,7 +147,8 @@ package struct WorkloadCheck {
         }.keys.sorted { $0.qualifiedName < $1.qualifiedName }
     }
 
-    /// The restored workloads that still have Pods from before their deletion, which a lagging garbage collector will take.
+    /// The restored workloads that still have Pods from before their deletion, which a lagging garbage collector will
+    /// take.
     package func uncollected(of plan: UndeletePlan, in cluster: ClusterState) -> [ObjectKey] {
         let restored = plan.items.filter {
             Self.isWorkload($0.key) && $0.change.after == nil && $0.change.time != 0 && cluster.written.contains($0.key)
@@ -164,7 +171,8 @@ package struct WorkloadCheck {
             let active = pods[object.key]?.active ?? 0
             // Failures after an earlier rescue are the Job's own.
             let isRecent =
-                namespace.node.isTerminating || cluster.written.contains(key) || object.state.modified < namespace.state.modified
+                namespace.node.isTerminating || cluster.written.contains(key)
+                || object.state.modified < namespace.state.modified
             if let old = before[object.key], isRecent, !cluster.written.contains(object.key),
                 hasOnlyCountedLostPods(object, since: old)
             {
@@ -185,18 +193,22 @@ package struct WorkloadCheck {
         return specs[0] == specs[1]
     }
 
-    /// Returns a Pod that only its controller notices: it has ended, so nothing runs it, and has no labels, so nothing counts it.
+    /// Returns a Pod that only its controller notices: it has ended, so nothing runs it, and has no labels, so nothing
+    /// counts it.
     package static func placeholder(for controller: StoredObject, uid: String) -> (key: ObjectKey, tree: JSONValue) {
         func object(_ texts: KeyValuePairs<String, String?>) -> JSONValue {
             .object(texts.map { (Array($0.utf8), JSONValue($1 ?? "")) })
         }
         let key = ObjectKey(resource: "pods", namespace: controller.key.namespace, name: "undelete-" + uid)
         let found = controller.node.metadata
-        let owner = object(["apiVersion": found?.apiVersion, "kind": found?.kind, "name": controller.key.name, "uid": found?.uid])
+        let owner = object([
+            "apiVersion": found?.apiVersion, "kind": found?.kind, "name": controller.key.name, "uid": found?.uid,
+        ])
         let metadata = object(["name": key.name, "namespace": key.namespace, "uid": uid])
             .setting("ownerReferences", to: .array([owner.setting("controller", to: .bool(true))]))
         let spec = object([:]).setting("containers", to: .array([object(["name": "none", "image": "none"])]))
-        let pod = object(["apiVersion": "v1", "kind": "Pod"]).setting("metadata", to: metadata).setting("spec", to: spec)
+        let pod = object(["apiVersion": "v1", "kind": "Pod"]).setting("metadata", to: metadata).setting(
+            "spec", to: spec)
         return (key, pod.setting("status", to: object(["phase": "Failed"])))
     }
 }

@@ -1,10 +1,10 @@
 /// The order in which objects are written back, so that Kubernetes' controllers neither delete nor replace them.
 ///
-/// Namespaces and CRDs come first, owners before their dependents, and encrypted values last, because their owners are unknown.
-/// See docs/architecture/undelete.md.
+/// Namespaces and CRDs come first, owners before their dependents, and encrypted values last, because their owners are
+/// unknown. See docs/architecture/undelete.md.
 package struct WriteOrder {
-    /// An owner and its dependents, owners first. They belong in one transaction: a controller that sees the owner alone creates
-    /// new dependents.
+    /// An owner and its dependents, owners first. They belong in one transaction: a controller that sees the owner
+    /// alone creates new dependents.
     package typealias Family = [Int]
 
     /// The contents of a namespace or a CRD are in a later stage than it. The numbers are positions in the given array.
@@ -28,9 +28,11 @@ package struct WriteOrder {
             for owner in owners[position] { stage[position] = max(stage[position], stage[owner]) }
             for container in containers[position] { stage[position] = max(stage[position], stage[container] + 1) }
         }
-        let families = Self.components(of: sorted) { position in owners[position].filter { stage[$0] == stage[position] } }
-        // The token controller deletes the Secret of an absent ServiceAccount, and a StatefulSet makes new claims for absent ones.
-        // So what others refer to by name precedes the workloads.
+        let families = Self.components(of: sorted) { position in
+            owners[position].filter { stage[$0] == stage[position] }
+        }
+        // The token controller deletes the Secret of an absent ServiceAccount, and a StatefulSet makes new claims for
+        // absent ones. So what others refer to by name precedes the workloads.
         func rank(_ family: Family) -> Int {
             let key = nodes[family[0]].key
             return key.qualifiedResource == "serviceaccounts" ? 0 : key.holdsData ? 1 : 2

@@ -1,7 +1,7 @@
 /// The key patterns that a v2 role may read and write.
 ///
-/// A pattern that ends in `*` matches all keys with that prefix; any other pattern matches exactly one key. A list that was never
-/// set is nil, and one that was emptied is empty. Clients see the difference, as in etcd.
+/// A pattern that ends in `*` matches all keys with that prefix; any other pattern matches exactly one key. A list that
+/// was never set is nil, and one that was emptied is empty. Clients see the difference, as in etcd.
 package struct Permissions: Equatable, Sendable {
     package var read: [AuthName]?
     package var write: [AuthName]?

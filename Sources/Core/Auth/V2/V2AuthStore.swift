@@ -33,7 +33,9 @@ package struct V2AuthStore: Equatable, Sendable {
 
     /// All roles including the built-in root role, sorted by name.
     package var allRoles: [Role] {
-        (roles + [Role(name: BuiltIn.root, permissions: .everything)]).sorted { $0.name.lexicographicallyPrecedes($1.name) }
+        (roles + [Role(name: BuiltIn.root, permissions: .everything)]).sorted {
+            $0.name.lexicographicallyPrecedes($1.name)
+        }
     }
 
     package var allUsers: [User] { users.map(V2AuthStore.withRootRole) }
@@ -82,7 +84,9 @@ package struct V2AuthStore: Equatable, Sendable {
             switch command {
             case .createUser(let user): return .success(.user(try create(user), isNew: false))
             case .setUser(let name, let password):
-                guard self.user(name) == nil else { return .success(.user(try update(name, password, [], []), isNew: false)) }
+                guard self.user(name) == nil else {
+                    return .success(.user(try update(name, password, [], []), isNew: false))
+                }
                 return .success(.user(try create(User(name: name, password: password ?? [])), isNew: true))
             case .updateUser(let name, let password, let grant, let revoke):
                 return .success(.user(try update(name, password, grant, revoke), isNew: false))
@@ -105,7 +109,9 @@ package struct V2AuthStore: Equatable, Sendable {
     private mutating func create(_ user: User) throws(V2AuthError) -> User {
         if user.password.isEmpty { throw .emptyPassword(user.name) }
         guard self.user(user.name) == nil else { throw .userExists(user.name) }
-        guard users.count < AuthLimits.maxUsers, (user.roles ?? []).count <= AuthLimits.maxGrants else { throw .limitExceeded }
+        guard users.count < AuthLimits.maxUsers, (user.roles ?? []).count <= AuthLimits.maxGrants else {
+            throw .limitExceeded
+        }
         users.insert(user, at: users.binarySearch(for: user.name, by: \.name).next)
         return V2AuthStore.withRootRole(user)
     }
@@ -145,7 +151,9 @@ package struct V2AuthStore: Equatable, Sendable {
         return role
     }
 
-    private mutating func update(_ name: AuthName, _ grant: Permissions?, _ revoke: Permissions?) throws(V2AuthError) -> Role {
+    private mutating func update(_ name: AuthName, _ grant: Permissions?, _ revoke: Permissions?) throws(V2AuthError)
+        -> Role
+    {
         if name == BuiltIn.root { throw .roleIsBuiltIn(name) }
         guard let position = roles.binarySearch(for: name, by: \.name).found else { throw .noSuchRole(name) }
         var permissions = roles[position].permissions
@@ -163,7 +171,8 @@ package struct V2AuthStore: Equatable, Sendable {
         roles.remove(at: position)
     }
 
-    /// Creates the guest role with all permissions if it is missing, so that enabling authentication locks no client out.
+    /// Creates the guest role with all permissions if it is missing, so that enabling authentication locks no client
+    /// out.
     private mutating func enable() throws(V2AuthError) {
         if isEnabled { throw .alreadyEnabled }
         guard user(BuiltIn.root) != nil else { throw .noRootUser }

@@ -2,7 +2,8 @@
 package struct LeaseKeyQuery: Hashable, Sendable {
     package enum Selection: Hashable, Sendable {
         case all
-        /// One key on which the user lacks the permission, or none. That decides a check, however many keys the lease has.
+        /// One key on which the user lacks the permission, or none. That decides a check, however many keys the lease
+        /// has.
         case anyDenied(to: AuthName?, PermissionType)
     }
 
@@ -12,5 +13,5 @@ package struct LeaseKeyQuery: Hashable, Sendable {
     package init(lease: Int64, _ selection: Selection) {
         self.lease = lease
         self.selection = selection
-     }
+    }
 }

@@ -50,7 +50,8 @@ struct MergedRanges: Equatable, Sendable {
         return next > 0 ? spans[next - 1] : nil
     }
 
-    /// Whether the union contains every possible key of `range`, existing or not. An empty range counts as its start key.
+    /// Whether the union contains every possible key of `range`, existing or not. An empty range counts as its start
+    /// key.
     func covers(_ range: KeyRange) -> Bool {
         guard let span = lastSpan(startingAtOrBefore: range.start) else { return false }
         guard let end = span.end else { return true }

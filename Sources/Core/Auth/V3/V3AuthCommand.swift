@@ -1,7 +1,7 @@
 import MVCC
 
-/// A log entry's change to the v3 auth store. As in etcd, its users and roles are separate from those of the v2 API. Passwords
-/// are already hashed.
+/// A log entry's change to the v3 auth store. As in etcd, its users and roles are separate from those of the v2 API.
+/// Passwords are already hashed.
 package enum V3AuthCommand: Equatable, Sendable {
     /// With a nil `password`, the user can authenticate only with a certificate.
     case addUser(AuthName, password: AuthName?)

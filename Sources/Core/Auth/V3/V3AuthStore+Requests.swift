@@ -6,7 +6,8 @@ extension V3AuthStore {
         switch operation {
         case .range(let request): allows(user, .read, request.range)
         case .put(let request):
-            allows(user, .write, KeyRange(request.key)) && (!request.wantsPrevious || allows(user, .read, KeyRange(request.key)))
+            allows(user, .write, KeyRange(request.key))
+                && (!request.wantsPrevious || allows(user, .read, KeyRange(request.key)))
         case .delete(let request):
             allows(user, .write, request.range) && (!request.wantsPrevious || allows(user, .read, request.range))
         case .txn(let txn):
@@ -15,8 +16,8 @@ extension V3AuthStore {
         }
     }
 
-    /// Authorizes a command. Attaching a key to a lease or revoking a lease affects all its keys, so the user needs write
-    /// permission on each.
+    /// Authorizes a command. Attaching a key to a lease or revoking a lease affects all its keys, so the user needs
+    /// write permission on each.
     ///
     /// - Parameter keys: Returns the known keys of a lease.
     package func allows<Failure>(

@@ -4,7 +4,8 @@ import MVCC
 package struct V3AuthStore: Equatable, Sendable {
     /// Whether authentication is on. While it is off, everything is allowed.
     package private(set) var isEnabled: Bool
-    /// etcd's auth revision. Starts at 1, and advances on each change to users or roles and when authentication is disabled.
+    /// etcd's auth revision. Starts at 1, and advances on each change to users or roles and when authentication is
+    /// disabled.
     package private(set) var revision: UInt64
     /// Sorted by name.
     package private(set) var users: [V3User]
@@ -45,7 +46,8 @@ package struct V3AuthStore: Equatable, Sendable {
 
     // MARK: Authorization
 
-    /// Whether `user` may read or write every key in `range`. This one rule applies to every request, log entry and watch event.
+    /// Whether `user` may read or write every key in `range`. This one rule applies to every request, log entry and
+    /// watch event.
     package func allows(_ user: AuthName?, _ permission: PermissionType, _ range: KeyRange) -> Bool {
         guard isEnabled else { return true }
         guard let user, let effective = effective[user] else { return false }
@@ -75,7 +77,9 @@ package struct V3AuthStore: Equatable, Sendable {
             effective[user.name] = nil
             return
         }
-        let grants = user.roles.flatMap { name in roles.binarySearch(for: name, by: \.name).found.map { roles[$0].grants } ?? [] }
+        let grants = user.roles.flatMap { name in
+            roles.binarySearch(for: name, by: \.name).found.map { roles[$0].grants } ?? []
+        }
         effective[user.name] = EffectivePermissions(
             isRoot: user.roles.contains(BuiltIn.root),
             read: MergedRanges(grants.lazy.filter { $0.kind != .write }.map(\.range)),
@@ -119,7 +123,9 @@ package struct V3AuthStore: Equatable, Sendable {
             case .grantRange(let grant, let role): try grantRange(grant, to: role)
             case .revokeRange(let range, let role):
                 let position = try index(ofRole: role)
-                guard let grant = roles[position].grants.firstIndex(where: { $0.range == range }) else { throw .rangeNotGranted }
+                guard let grant = roles[position].grants.firstIndex(where: { $0.range == range }) else {
+                    throw .rangeNotGranted
+                }
                 roles[position].grants.remove(at: grant)
                 updatePermissionsOfUsers(with: role)
             }
@@ -200,7 +206,9 @@ package struct V3AuthStore: Equatable, Sendable {
         if let found = roles[position].grants.firstIndex(where: { $0.range == grant.range }) {
             roles[position].grants[found] = grant
         } else {
-            guard roles[position].grants.count < AuthLimits.maxGrants, grant.range.isWithinLimits else { throw .limitExceeded }
+            guard roles[position].grants.count < AuthLimits.maxGrants, grant.range.isWithinLimits else {
+                throw .limitExceeded
+            }
             let next = roles[position].grants.firstIndex { grant.range.start.lexicographicallyPrecedes($0.range.start) }
             roles[position].grants.insert(grant, at: next ?? roles[position].grants.endIndex)
         }

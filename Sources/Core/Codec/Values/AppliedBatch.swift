@@ -39,8 +39,8 @@ package struct AppliedState: Sendable {
     }
 }
 
-/// The result of one applied entry. Not a tuple, because copying a tuple makes the runtime look up its type metadata each
-/// time.
+/// The result of one applied entry. Not a tuple, because copying a tuple makes the runtime look up its type metadata
+/// each time.
 package struct AppliedRequest: Sendable {
     package let request: UInt64
     package let proposer: Proposer
@@ -82,7 +82,8 @@ package struct AppliedBatch: Sendable {
 
     package init(
         upTo: LogPosition, newestTime: Int64, keysIndex: UInt64, nanoseconds: UInt64, results: [AppliedRequest],
-        earliestExpiration: Int64?, revisions: (current: Int64, compacted: Int64), members: [Member]?, authStores: AuthStores?
+        earliestExpiration: Int64?, revisions: (current: Int64, compacted: Int64), members: [Member]?,
+        authStores: AuthStores?
     ) {
         self.upTo = upTo
         self.newestTime = newestTime
@@ -100,5 +101,7 @@ package struct AppliedBatch: Sendable {
     }
 
     /// The log index of the entry at this position of `results`.
-    package func index(ofResult position: Int) -> Index { Index(upTo.index.value &- UInt64(results.count - 1 - position)) }
+    package func index(ofResult position: Int) -> Index {
+        Index(upTo.index.value &- UInt64(results.count - 1 - position))
+    }
 }

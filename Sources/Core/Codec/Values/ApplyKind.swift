@@ -4,7 +4,8 @@ import V2Store
 package enum ApplyKind: Int, CaseIterable, Sendable {
     case v2Put, v2Post, v2Delete, v2Sync
     case put, deleteRange, txn, compaction, leaseGrant, leaseRevoke, leaseCheckpoint
-    case authUserAdd, authUserChangePassword, authUserDelete, authUserGrantRole, authUserRevokeRole, authRoleAdd, authRoleDelete
+    case authUserAdd, authUserChangePassword, authUserDelete, authUserGrantRole, authUserRevokeRole, authRoleAdd,
+        authRoleDelete
     case authRoleGrantPermission, authRoleRevokePermission, authEnable, authDisable, authenticate
 
     /// Nil for the entries that etcd does not measure: empty ones and changes of the membership.

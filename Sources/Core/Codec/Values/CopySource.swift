@@ -3,8 +3,8 @@ package struct CopySource: Sendable {
     package typealias Read = @Sendable (_ offset: UInt64, _ count: Int) throws -> [UInt8]
 
     package let size: UInt64
-    /// Returns exactly `count` bytes, which must lie within `size`, and the same ones each time. It blocks, and only one call
-    /// may run at a time.
+    /// Returns exactly `count` bytes, which must lie within `size`, and the same ones each time. It blocks, and only
+    /// one call may run at a time.
     package let read: Read
     /// Releases what the bytes come from. It does not wait for a running `read`, and may be called more than once.
     package let close: @Sendable () -> Void

@@ -6,7 +6,8 @@ package enum PeerEvent: Equatable, Sendable {
     case linkUp(MemberID)
     /// A connection has closed, and messages sent on it may have been lost.
     case linkLost(MemberID, PeerDirection)
-    /// The peer's process is gone: all its connections have closed and a new one got ECONNREFUSED. Reported once per outage.
+    /// The peer's process is gone: all its connections have closed and a new one got ECONNREFUSED. Reported once per
+    /// outage.
     case memberDown(MemberID)
     /// The peer reports that its disk has free space again.
     case diskSpaceAvailable(MemberID)

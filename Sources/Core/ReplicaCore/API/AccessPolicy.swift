@@ -10,7 +10,8 @@ package enum AccessRule: Equatable, Sendable {
     package enum Consistency: Sendable {
         /// The state that this member has applied. Works without a quorum.
         case local
-        /// The state after a ReadIndex round, so that a lagging member does not act on a switch or password that has changed.
+        /// The state after a ReadIndex round, so that a lagging member does not act on a switch or password that has
+        /// changed.
         case linearizable
     }
 
@@ -18,7 +19,8 @@ package enum AccessRule: Equatable, Sendable {
     case anyone
     /// Members, status, statistics and the list of alarms.
     case clusterInfo(API)
-    /// The API's keys must not be closed. The handler checks the caller's permissions for each key, including a guest's.
+    /// The API's keys must not be closed. The handler checks the caller's permissions for each key, including a
+    /// guest's.
     case keys(API)
     /// The v3 keys must not be closed, and the caller must be a v3 user while v3 authentication is on.
     case v3KeysAsUser
@@ -26,7 +28,8 @@ package enum AccessRule: Equatable, Sendable {
     case v3Account
     /// A root of any API whose authentication is on.
     case root(Consistency)
-    /// That API's own root while its authentication is on (apply checks the entry against its users), else the other API's.
+    /// That API's own root while its authentication is on (apply checks the entry against its users), else the other
+    /// API's.
     case rootOf(API, Consistency)
     /// The local `rootOf` v3; under the legacy rules also `v3KeysAsUser`.
     case compaction
@@ -56,10 +59,11 @@ package struct AccessPolicy: Equatable, Sendable {
         }
     }
 
-    /// The APIs whose keys stay open while only the other API has authentication on (`--open-v2-keys`, `--open-v3-keys`).
+    /// The APIs whose keys stay open while only the other API has authentication on (`--open-v2-keys`,
+    /// `--open-v3-keys`).
     package var openKeys: Set<API> = []
-    /// Whether the checks that etcd added in 3.4.42 and 3.5.28 are off (`--legacy-auth`). The flag is not replicated, so it lifts
-    /// no check that apply makes.
+    /// Whether the checks that etcd added in 3.4.42 and 3.5.28 are off (`--legacy-auth`). The flag is not replicated,
+    /// so it lifts no check that apply makes.
     package var isLegacy = false
 
     package init() {}
@@ -83,14 +87,16 @@ package struct AccessPolicy: Equatable, Sendable {
         case .root: isV2Root || isV3Root
         case .rootOf(.v2, _): state.v2.isEnabled ? isV2Root : isV3Root
         case .rootOf(.v3, _): state.v3.isEnabled ? isV3Root : isV2Root
-        case .compaction: allows(.rootOf(.v3, .local), caller, in: state) || isLegacy && allows(.v3KeysAsUser, caller, in: state)
+        case .compaction:
+            allows(.rootOf(.v3, .local), caller, in: state) || isLegacy && allows(.v3KeysAsUser, caller, in: state)
         }
     }
 
-    /// Whether a proposal is an anonymous write to closed keys. A lagging follower forwards such writes until it has applied the
-    /// switch, so the leader checks them again. Apply cannot do this: `openKeys` is not replicated.
+    /// Whether a proposal is an anonymous write to closed keys. A lagging follower forwards such writes until it has
+    /// applied the switch, so the leader checks them again. Apply cannot do this: `openKeys` is not replicated.
     package func rejectsForwarded(_ payload: EntryPayload, in state: AuthStores) -> Bool {
-        let api: API? = payload.kind == EntryKind.keys.rawValue ? .v2 : payload.kind == EntryKind.mvcc.rawValue ? .v3 : nil
+        let api: API? =
+            payload.kind == EntryKind.keys.rawValue ? .v2 : payload.kind == EntryKind.mvcc.rawValue ? .v3 : nil
         guard let api, !allows(.keys(api), in: state) else { return false }
         // The cluster's own entries, such as expiry, have no client.
         return !payload.client.isEmpty && Requester(payload.client).user == nil

@@ -1,7 +1,7 @@
 import V2Store
 
-/// Encodes a directory listing into a response body, node by node. Large listings are encoded on a worker thread, which does not
-/// know the response format.
+/// Encodes a directory listing into a response body, node by node. Large listings are encoded on a worker thread, which
+/// does not know the response format.
 ///
 /// The calls are `begin`, then `add` for each node in the order of `KeyTree.get`, then `end`.
 package protocol ListingEncoding<Body>: Sendable {
@@ -27,7 +27,8 @@ package final class ListingFile: Sendable {
 
     /// - Parameter release: Closes the descriptor.
     package init(
-        size: UInt64, descriptor: Int32, hasWaiter: @escaping @Sendable () -> Bool, release: @escaping @Sendable () -> Void
+        size: UInt64, descriptor: Int32, hasWaiter: @escaping @Sendable () -> Bool,
+        release: @escaping @Sendable () -> Void
     ) {
         self.descriptor = descriptor
         self.size = size

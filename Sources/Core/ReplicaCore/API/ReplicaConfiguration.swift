@@ -32,7 +32,8 @@ package struct ReplicaConfiguration: Sendable {
     /// `--v2-deprecation`: a member with v2 keys must not start.
     package var forbidsV2Keys = false
     /// Derives the ID of a new member from its peer URLs and the time in seconds since 1970 UTC.
-    package var makeMemberID: @Sendable ([String], Int64) -> MemberID = { _, time in MemberID(UInt64(bitPattern: time)) }
+    package var makeMemberID: @Sendable ([String], Int64) -> MemberID = { _, time in MemberID(UInt64(bitPattern: time))
+    }
     /// The number of entries between two log compactions.
     package var snapshotCount: UInt64 = 100_000
     /// The number of entries that a log compaction keeps for lagging members.
@@ -44,7 +45,8 @@ package struct ReplicaConfiguration: Sendable {
     /// The limit for the payloads of pending proposals. A single proposal may be larger. Not above
     /// `ReplicaSettings.maxForwardBytes`, at which a follower would reject what could have waited.
     package var maxPendingProposalBytes = 64 << 20
-    /// Limit on the data that a write returns. It cannot wait for memory, because a committed write is applied in one piece.
+    /// Limit on the data that a write returns. It cannot wait for memory, because a committed write is applied in one
+    /// piece.
     package var maxResponseBytes = 128 << 20
     /// The number of leases at which this member stops proposing grants with a long TTL.
     package var maxLeases = 1 << 20
@@ -87,5 +89,7 @@ package struct ReplicaConfiguration: Sendable {
     }
 
     /// The timeout of a request. As in etcd, it is 5 s plus two election timeouts.
-    package var requestTimeoutNanoseconds: Int64 { 5_000_000_000 + 2 * Int64(clamping: electionMilliseconds) * 1_000_000 }
+    package var requestTimeoutNanoseconds: Int64 {
+        5_000_000_000 + 2 * Int64(clamping: electionMilliseconds) * 1_000_000
+    }
 }

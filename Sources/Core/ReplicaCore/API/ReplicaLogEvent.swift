@@ -60,8 +60,8 @@ package enum ReplicaLogEvent: Sendable {
     case snapshotFailed(String)
     case snapshotInstalling(Index)
     case snapshotInstalled(Index)
-    /// A process keeps a read transaction open on a database file, so its WAL grows. `holders` lists the processes that the
-    /// operating system reports, and may be empty.
+    /// A process keeps a read transaction open on a database file, so its WAL grows. `holders` lists the processes that
+    /// the operating system reports, and may be empty.
     case checkpointBlocked(file: String, bytes: Int, holders: [String])
     case diskFull
     /// Another program has a write transaction open on a database file.

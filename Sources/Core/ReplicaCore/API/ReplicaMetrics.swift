@@ -141,7 +141,7 @@ package struct OutcomeDurations: Sendable {
     package init(_ buckets: DurationHistogram) {
         successes = buckets
         failures = buckets
-     }
+    }
 
     package mutating func add(_ other: OutcomeDurations) {
         successes.add(other.successes)

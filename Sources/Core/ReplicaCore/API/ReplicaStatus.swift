@@ -12,7 +12,8 @@ package struct ReplicaStatus: Sendable {
     /// The start time of this process, in nanoseconds since 1970 UTC.
     package var startTime: Int64 = 0
     package var term: UInt64 = 0
-    /// The term of the last applied entry. Responses carry it, and clients such as Patroni recognise a stale member by it.
+    /// The term of the last applied entry. Responses carry it, and clients such as Patroni recognise a stale member by
+    /// it.
     package var appliedTerm: UInt64 = 0
     package var commitIndex: UInt64 = 0
     package var appliedIndex: UInt64 = 0
@@ -43,8 +44,8 @@ package struct ReplicaStatus: Sendable {
     }
 }
 
-/// The part of the status that every response carries. Building a full `ReplicaStatus` costs as much as the rest of a short
-/// response.
+/// The part of the status that every response carries. Building a full `ReplicaStatus` costs as much as the rest of a
+/// short response.
 package struct ResponseOrigin: Sendable {
     package var clusterID: UInt64
     package var memberID: UInt64

@@ -4,7 +4,8 @@ import Codec
 package struct RequestTiming: Equatable, Sendable {
     /// The request reached the replica.
     package var submitted: MonotonicTime
-    /// The write left the group commit, or the read asked for its index. Nil if it needed no consensus or never got that far.
+    /// The write left the group commit, or the read asked for its index. Nil if it needed no consensus or never got
+    /// that far.
     package var proposed: MonotonicTime?
     /// The request went to the apply thread.
     package var dispatched: MonotonicTime?

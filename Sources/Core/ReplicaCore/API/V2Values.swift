@@ -47,7 +47,8 @@ package struct WatchToken: Hashable, Sendable {
 
 /// The receiver of one v2 watcher's events. Called only on the replica's event loop.
 ///
-/// A one-shot watch gets one `push` and is then removed. As in etcd, so is a stream whose first event was found in the history.
+/// A one-shot watch gets one `push` and is then removed. As in etcd, so is a stream whose first event was found in the
+/// history.
 package protocol WatchSink: AnyObject {
     /// The watch is registered, or its event was found in the history. `index` is the v2 index at that moment.
     func started(index: UInt64)
@@ -63,7 +64,8 @@ package protocol WatchSink: AnyObject {
     func unavailable(_ reason: Unavailable)
 }
 
-/// An event shared by any number of watchers, and encoded by the first that needs it. Confined to the replica's event loop.
+/// An event shared by any number of watchers, and encoded by the first that needs it. Confined to the replica's event
+/// loop.
 package final class SharedEvent {
     package let event: Event
     /// The client API's encoding of the event; opaque to this module.

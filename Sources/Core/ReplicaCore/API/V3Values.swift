@@ -65,17 +65,19 @@ package struct MVCCWatch: Sendable {
     }
 }
 
-/// The receiver of one watch stream. Calls are ordered: any call that reports a revision comes after all earlier events.
+/// The receiver of one watch stream. Calls are ordered: any call that reports a revision comes after all earlier
+/// events.
 package protocol MVCCWatchSink: AnyObject {
-    /// Backpressure: while this is false, no events are sent and none are lost. Call `resume` when it becomes true again.
+    /// Backpressure: while this is false, no events are sent and none are lost. Call `resume` when it becomes true
+    /// again.
     var acceptsEvents: Bool { get }
     /// Like `acceptsEvents`, for a sender that can take these events back. If it returns true, `events` must follow.
     func admits(_ events: [SharedMVCCEvent], watch: Int64) -> Bool
     func created(watch: Int64, revision: Int64)
     /// Delivers the matching events of one or more revisions. A revision is never split.
     ///
-    /// - Parameter revision: The member's revision if the events are from the history. Nil if they have just been applied; each
-    ///   revision then gets a response of its own, as in etcd.
+    /// - Parameter revision: The member's revision if the events are from the history. Nil if they have just been
+    ///   applied; each revision then gets a response of its own, as in etcd.
     func events(_ events: [SharedMVCCEvent], watch: Int64, revision: Int64?)
     /// Delivers one piece of a large revision, which the client must not see before `endHolding`.
     func hold(_ events: [SharedMVCCEvent], watch: Int64)
@@ -91,7 +93,8 @@ package protocol MVCCWatchSink: AnyObject {
     func ended(_ reason: Unavailable)
 }
 
-/// An event shared by any number of watches, and encoded once for each form that is needed. Confined to the replica's event loop.
+/// An event shared by any number of watches, and encoded once for each form that is needed. Confined to the replica's
+/// event loop.
 package final class SharedMVCCEvent {
     package let event: MVCCEvent
     /// The client API's encodings of the event, without and with the previous value; opaque to this module.

@@ -67,7 +67,9 @@ package final class Accounts: ReplicaComponent {
         if let store = batch.authStores { update(store) }
         // Logins go through the log, so every member learns of them.
         for index in batch.results.indices {
-            guard case .v3Auth(.success(.loggedIn(let user, let digest))) = batch.results[index].outcome else { continue }
+            guard case .v3Auth(.success(.loggedIn(let user, let digest))) = batch.results[index].outcome else {
+                continue
+            }
             let now = timers.monotonic
             tokens.withValue { $0.add(user, digest: digest, version: version, at: now) }
         }

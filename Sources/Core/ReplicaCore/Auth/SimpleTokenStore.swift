@@ -4,8 +4,8 @@ import DequeModule
 
 /// Maps the digests of simple tokens to users. Only the client knows the token itself.
 ///
-/// Logins go through the log, so a token is valid on every member. Each member tracks idle time on its own and loses all tokens
-/// when it restarts; clients then authenticate again, as with etcd.
+/// Logins go through the log, so a token is valid on every member. Each member tracks idle time on its own and loses
+/// all tokens when it restarts; clients then authenticate again, as with etcd.
 package struct SimpleTokenStore: Sendable {
     private struct Login {
         let user: AuthName
@@ -35,7 +35,8 @@ package struct SimpleTokenStore: Sendable {
         logins[digest] = Login(user: user.name, password: user.password, version: version, expiration: now + timeToLive)
     }
 
-    /// - Parameter version: That of `authStore`. A connection loop's copy may be older than the login, and then says nothing about it.
+    /// - Parameter version: That of `authStore`. A connection loop's copy may be older than the login, and then says
+    ///   nothing about it.
     package mutating func user(_ digest: [UInt8], _ authStore: V3AuthStore, version: UInt64 = 0, at now: MonotonicTime)
         -> AuthName?
     {
@@ -51,9 +52,10 @@ package struct SimpleTokenStore: Sendable {
     mutating func removeAll() {
         logins = [:]
         digests = []
-     }
+    }
 
-    /// Examines the next few tokens. Removes the expired ones and, if the store is full, the least recently used of them.
+    /// Examines the next few tokens. Removes the expired ones and, if the store is full, the least recently used of
+    /// them.
     private mutating func evict(at now: MonotonicTime) {
         let sample = digests.prefix(Self.sampleCount).map { (digest: $0, expiration: logins[$0]?.expiration ?? now) }
         let oldest = digests.count >= Self.maxLogins ? sample.min { $0.expiration < $1.expiration }?.digest : nil

@@ -24,13 +24,15 @@ final class ClockSteps: ReplicaComponent {
         if ttlClockOffset != appliedOffset {
             appliedOffset = ttlClockOffset
             pendingUntil = .min
-         }
-        if clock.isEstimated { clock.estimate(lastTime: time, ttlClockOffset: ttlClockOffset, voters: raft.configuration.voters) }
+        }
+        if clock.isEstimated {
+            clock.estimate(lastTime: time, ttlClockOffset: ttlClockOffset, voters: raft.configuration.voters)
+        }
         if announcedTerm != raft.term { stepIfDue() }
     }
 
-    /// Sends a new leader's clocks ahead of its entries, so that any successor that has an entry also has the clock of its TTL.
-    /// An estimate is not final before the log is applied; no TTL starts until then.
+    /// Sends a new leader's clocks ahead of its entries, so that any successor that has an entry also has the clock of
+    /// its TTL. An estimate is not final before the log is applied; no TTL starts until then.
     func handleElection() {
         guard !clock.isEstimated else { return }
         clock.lead(in: raft.term)
@@ -39,7 +41,9 @@ final class ClockSteps: ReplicaComponent {
 
     /// A new leader first applies its opening entry, and with that all earlier steps.
     func stepIfDue() {
-        guard raft.isEstablishedLeader, timers.monotonic >= pendingUntil, !disk.isStalled, !disk.isStopping else { return }
+        guard raft.isEstablishedLeader, timers.monotonic >= pendingUntil, !disk.isStalled, !disk.isStopping else {
+            return
+        }
         clock.lead(in: raft.term)
         clock.correct(voters: raft.configuration.voters)
         let step = Int64(clamping: Int128(appliedOffset) - Int128(clock.ttlClockOffset))
@@ -49,6 +53,7 @@ final class ClockSteps: ReplicaComponent {
         guard step != 0 else { return }
         pendingUntil = timers.monotonic + context.requestTimeout
         proposals.addToBatch(
-            ClockCodec.encode(step: step, ttlClockOffset: clock.ttlClockOffset, time: clock.now, request: proposals.newRequest()))
+            ClockCodec.encode(
+                step: step, ttlClockOffset: clock.ttlClockOffset, time: clock.now, request: proposals.newRequest()))
     }
 }

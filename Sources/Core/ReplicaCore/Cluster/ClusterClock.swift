@@ -4,11 +4,12 @@ import Raft
 
 /// A member's view of the cluster's two clocks, in nanoseconds. See "Time" in docs/architecture/api.md.
 ///
-/// The TTL clock advances with the boot time, which also counts while the host is suspended, so setting the date ends no TTL. The
-/// time of day is the TTL clock minus an offset, which the leader changes when the members' system clocks are set.
+/// The TTL clock advances with the boot time, which also counts while the host is suspended, so setting the date ends
+/// no TTL. The time of day is the TTL clock minus an offset, which the leader changes when the members' system clocks
+/// are set.
 ///
-/// Invariant: apart from drift, the TTL clock is not ahead of that of the latest leader that this member has heard of. A reading
-/// that arrives late can therefore lengthen a TTL under the next leader, but not shorten it.
+/// Invariant: apart from drift, the TTL clock is not ahead of that of the latest leader that this member has heard of.
+/// A reading that arrives late can therefore lengthen a TTL under the next leader, but not shorten it.
 final class ClusterClock {
     private let timers: any ReplicaTimers
     /// The TTL clock minus the boot time.
@@ -40,13 +41,15 @@ final class ClusterClock {
     var now: Int64 { ttlNow - ttlClockOffset }
     var isEstimated: Bool { term == nil }
 
-    /// Continues after a downtime, whose length only the system clocks tell. The TTL clock does not go back behind the last entry.
+    /// Continues after a downtime, whose length only the system clocks tell. The TTL clock does not go back behind the
+    /// last entry.
     func estimate(lastTime: Int64, ttlClockOffset offset: Int64, voters: [MemberID]) {
         let base = agreedBase(of: voters, nearest: systemBase)
         let bootTime = timers.bootTime
         let time = Self.clamped(Int128(base + bootTime))
         let continued = max(time, Self.validTimes.contains(lastTime) ? lastTime : 0)
-        // After a run with a slow clock, its correction looks like a downtime. In doubt it counts as a step, which ends no TTL.
+        // After a run with a slow clock, its correction looks like a downtime. In doubt it counts as a step, which ends
+        // no TTL.
         let isCorrected = offset > Self.maxError && Int128(time) >= Int128(lastTime) + Int128(offset)
         let ttlTime = Self.clamped(Int128(continued) + Int128(isCorrected ? 0 : offset))
         ttlBase = ttlTime - bootTime
@@ -68,7 +71,8 @@ final class ClusterClock {
         let base = systemBase
         let bootTime = timers.bootTime
         return ClockReading(
-            isEstimated ? .estimate : leaderTerm == term ? .leader : .follower, term: term ?? 0, systemTime: base + bootTime,
+            isEstimated ? .estimate : leaderTerm == term ? .leader : .follower, term: term ?? 0,
+            systemTime: base + bootTime,
             ttlTime: ttlBase + bootTime,
             time: ttlBase + bootTime - ttlClockOffset)
     }

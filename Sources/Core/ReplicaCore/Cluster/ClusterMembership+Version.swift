@@ -2,11 +2,11 @@ import Codec
 import Members
 import Raft
 
-/// The cluster version. As in etcd, the leader sets it to the version of the oldest member. It is only reported to clients;
-/// `FormatVersion` decides which programs can run.
+/// The cluster version. As in etcd, the leader sets it to the version of the oldest member. It is only reported to
+/// clients; `FormatVersion` decides which programs can run.
 extension ClusterMembership {
-    /// The time for which the leader of a cluster without a version waits for initial members that start late. Without the wait,
-    /// it would set the minimum version and raise it a moment later.
+    /// The time for which the leader of a cluster without a version waits for initial members that start late. Without
+    /// the wait, it would set the minimum version and raise it a moment later.
     private static let graceNanoseconds: Int64 = 2_000_000_000
 
     /// Returns the version that the leader should propose now, if any.
@@ -32,7 +32,7 @@ extension ClusterMembership {
     mutating func update(clusterVersion version: String) {
         clusterVersion = version
         proposedVersion = nil
-     }
+    }
 
     /// Nil for a peer that is not connected, because it may have restarted with another program.
     func program(of member: MemberID, connected: some Collection<MemberID>) -> MemberProgram? {

@@ -4,9 +4,9 @@ import Raft
 
 /// The cluster's members with their URLs and versions.
 ///
-/// This is the applied membership plus the changes that are only in the log so far, because a member counts for the quorum, and
-/// must be reachable, as soon as its addition is appended. `+Version` decides the cluster version, and `+Changes` rejects risky
-/// changes.
+/// This is the applied membership plus the changes that are only in the log so far, because a member counts for the
+/// quorum, and must be reachable, as soon as its addition is appended. `+Version` decides the cluster version, and
+/// `+Changes` rejects risky changes.
 struct ClusterMembership {
     let localID: MemberID
     let configuration: ReplicaConfiguration
@@ -26,8 +26,8 @@ struct ClusterMembership {
     private(set) var isLearner: Bool
     /// The peer URLs of members whose addition is appended but not applied, or that this member learned when it joined.
     private var pendingAdditions: [MemberID: [String]]
-    /// The peer URLs of updates that were in the log but not applied at startup. They may be correct, so both old and new URLs
-    /// are tried.
+    /// The peer URLs of updates that were in the log but not applied at startup. They may be correct, so both old and
+    /// new URLs are tried.
     private var pendingPeerURLs: [MemberID: [String]]
     /// The client URLs that were in the log but not applied at startup.
     private let pendingClientURLs: [MemberID: [String]]
@@ -70,7 +70,8 @@ struct ClusterMembership {
         members.filter { !$0.isRemoved }.sorted { $0.id < $1.id }.map {
             MemberRecord(
                 id: $0.id.value, name: $0.name, peerURLs: $0.peerURLs,
-                clientURLs: $0.clientURLs.isEmpty ? pendingClientURLs[$0.id] ?? [] : $0.clientURLs, isLearner: $0.isLearner)
+                clientURLs: $0.clientURLs.isEmpty ? pendingClientURLs[$0.id] ?? [] : $0.clientURLs,
+                isLearner: $0.isLearner)
         }
     }
 
@@ -82,7 +83,9 @@ struct ClusterMembership {
 
     var active: [Member] { all.filter { !$0.isRemoved } }
 
-    func isKnown(_ id: MemberID) -> Bool { pendingAdditions[id] != nil || all.contains { $0.id == id && !$0.isRemoved } }
+    func isKnown(_ id: MemberID) -> Bool {
+        pendingAdditions[id] != nil || all.contains { $0.id == id && !$0.isRemoved }
+    }
 
     var isLocalRemovalApplied: Bool { all.contains { $0.id == localID && $0.isRemoved } }
 
@@ -96,14 +99,15 @@ struct ClusterMembership {
         for member in pendingMembers(raftConfiguration: raftConfiguration) {
             records.append(
                 MemberRecord(
-                    id: member.id.value, name: "", peerURLs: member.peerURLs, clientURLs: pendingClientURLs[member.id] ?? [],
+                    id: member.id.value, name: "", peerURLs: member.peerURLs,
+                    clientURLs: pendingClientURLs[member.id] ?? [],
                     isLearner: raftConfiguration.learners.contains(member.id)))
         }
         return records.sorted { $0.id < $1.id }
     }
 
-    /// Returns the members that Raft counts but whose addition is not applied yet. Additions that a new leader has truncated are
-    /// excluded.
+    /// Returns the members that Raft counts but whose addition is not applied yet. Additions that a new leader has
+    /// truncated are excluded.
     func pendingMembers(raftConfiguration: Configuration) -> [Member] {
         pendingAdditions.filter { id, _ in raftConfiguration.contains(id) && !all.contains { $0.id == id } }.map {
             Member(id: $0, peerURLs: $1)
@@ -113,14 +117,19 @@ struct ClusterMembership {
     /// The peers to connect to with their URLs, and the removed members, whose messages are rejected.
     var peers: (list: [(MemberID, urls: [String])], removed: Set<MemberID>) {
         var urls = pendingAdditions
-        for member in all { urls[member.id] = member.isRemoved ? nil : member.peerURLs + (pendingPeerURLs[member.id] ?? []) }
-        // A member restarted with new peer URLs announces them, because its peers know only the old ones. The default URL is
-        // ignored: it only means that the flag was omitted, which is allowed after the first start.
+        for member in all {
+            urls[member.id] = member.isRemoved ? nil : member.peerURLs + (pendingPeerURLs[member.id] ?? [])
+        }
+        // A member restarted with new peer URLs announces them, because its peers know only the old ones. The default
+        // URL is ignored: it only means that the flag was omitted, which is allowed after the first start.
         if let known = urls[localID] {
             urls[localID] =
-                known + configuration.peerURLs.filter { !known.contains($0) && $0 != ReplicaConfiguration.defaultPeerURL }
+                known
+                + configuration.peerURLs.filter { !known.contains($0) && $0 != ReplicaConfiguration.defaultPeerURL }
         }
-        return (urls.sorted { $0.key < $1.key }.map { ($0.key, urls: $0.value) }, Set(all.filter(\.isRemoved).map(\.id)))
+        return (
+            urls.sorted { $0.key < $1.key }.map { ($0.key, urls: $0.value) }, Set(all.filter(\.isRemoved).map(\.id))
+        )
     }
 
     // MARK: Updates
@@ -135,21 +144,23 @@ struct ClusterMembership {
 
     /// Records the member additions among entries that are being appended to the log.
     ///
-    /// - Returns: Whether a member was added, and the requests that complete once the entries are durable, without the new
-    ///   member's acknowledgement.
-    mutating func recordAppended(_ entries: [LogEntry], isLeading: Bool) -> (isChanged: Bool, completed: [EntryPayload]) {
+    /// - Returns: Whether a member was added, and the requests that complete once the entries are durable, without the
+    ///   new member's acknowledgement.
+    mutating func recordAppended(_ entries: [LogEntry], isLeading: Bool) -> (isChanged: Bool, completed: [EntryPayload])
+    {
         guard entries.hasAny(.membership) else { return (false, []) }
         var isChanged = false
         var completedRequests: [EntryPayload] = []
         for entry in entries where entry.payload.kind == EntryKind.membership.rawValue {
-            guard case .add(let member) = MembershipCodec.decode(entry.payload), !MembershipCodec.isVoid(entry.payload) else {
+            guard case .add(let member) = MembershipCodec.decode(entry.payload), !MembershipCodec.isVoid(entry.payload)
+            else {
                 continue
             }
             pendingAdditions[member.id] = member.peerURLs
             isChanged = true
-            // The second voter of a cluster is part of the quorum for its own addition, but it cannot start before the addition
-            // is reported. The request therefore completes once the entry is in the first member's log, which no other leader can
-            // overwrite. This does not apply to a learner, which is not part of the quorum.
+            // The second voter of a cluster is part of the quorum for its own addition, but it cannot start before the
+            // addition is reported. The request therefore completes once the entry is in the first member's log, which
+            // no other leader can overwrite. This does not apply to a learner, which is not part of the quorum.
             let isFirstOfTwo = all.count { !$0.isRemoved && !$0.isLearner } == 1
             if isFirstOfTwo, isLeading, member.id != localID, !member.isLearner {
                 completedRequests.append(entry.payload)
@@ -164,8 +175,8 @@ struct ClusterMembership {
         all.contains { $0.id == localID && $0.name == configuration.name && $0.clientURLs == configuration.clientURLs }
     }
 
-    /// Returns the changes that register this member: its own addition in a new cluster, and its name and client URLs if they are
-    /// not yet published or have changed.
+    /// Returns the changes that register this member: its own addition in a new cluster, and its name and client URLs
+    /// if they are not yet published or have changed.
     mutating func selfRegistrationChanges(isSingleVoter: Bool, at now: MonotonicTime) -> [MembershipChange] {
         var changes: [MembershipChange] = []
         if isSingleVoter, !all.contains(where: { $0.id == localID }) {
@@ -180,7 +191,8 @@ struct ClusterMembership {
 
     /// Whether this member's publish proposal has timed out and must be repeated.
     mutating func shouldRepublish(at now: MonotonicTime) -> Bool {
-        guard let publishProposedAt, !isPublished, now - publishProposedAt > configuration.requestTimeoutNanoseconds else {
+        guard let publishProposedAt, !isPublished, now - publishProposedAt > configuration.requestTimeoutNanoseconds
+        else {
             return false
         }
         self.publishProposedAt = nil
@@ -191,13 +203,14 @@ struct ClusterMembership {
 
     /// Returns the reason to reject a peer's handshake, or records the peer's program and returns nil.
     mutating func checkHandshake(of peer: MemberID, running program: MemberProgram) -> HandshakeRejection? {
-        // Unknown members are accepted: one may have joined while this member was down, and may be the leader now (Raft thesis,
-        // §4.1).
+        // Unknown members are accepted: one may have joined while this member was down, and may be the leader now (Raft
+        // thesis, §4.1).
         if all.contains(where: { $0.id == peer && $0.isRemoved }) {
             return HandshakeRejection(.senderRemoved, "removed member")
         }
         guard program.latestFormat >= format else {
-            return HandshakeRejection(.senderTooOld, "etclite \(program.release) does not support the cluster's format \(format)")
+            return HandshakeRejection(
+                .senderTooOld, "etclite \(program.release) does not support the cluster's format \(format)")
         }
         // An unknown peer may become a member soon, but unknown peers must not exhaust memory.
         if programs.count >= Self.maxTrackedPrograms { programs = programs.filter { id, _ in isKnown(id) } }
@@ -205,7 +218,8 @@ struct ClusterMembership {
         return nil
     }
 
-    /// The peers that were rolled back while an upgrade was being finalized, and whose handshake was therefore still accepted.
+    /// The peers that were rolled back while an upgrade was being finalized, and whose handshake was therefore still
+    /// accepted.
     var outdatedPeers: [MemberID] { programs.filter { $0.value.latestFormat < format }.map(\.key) }
 
     private static let maxTrackedPrograms = 64

@@ -16,7 +16,8 @@ package struct ClusterVersion: Hashable, Comparable, Sendable {
         let numbers = text.split(separator: ".", omittingEmptySubsequences: false).map { part -> Int? in
             part.isEmpty || part.utf8.contains { !(0x30...0x39).contains($0) } ? nil : Int(part)
         }
-        guard (2...3).contains(numbers.count), let major = numbers[0], let minor = numbers[1], !numbers.contains(nil) else {
+        guard (2...3).contains(numbers.count), let major = numbers[0], let minor = numbers[1], !numbers.contains(nil)
+        else {
             return nil
         }
         self.init(major: major, minor: minor)
@@ -29,11 +30,12 @@ package struct ClusterVersion: Hashable, Comparable, Sendable {
         (left.major, left.minor) < (right.major, right.minor)
     }
 
-    /// Chooses the cluster version on the leader: the version of the oldest member, but never lower than the current one.
+    /// Chooses the cluster version on the leader: the version of the oldest member, but never lower than the current
+    /// one.
     ///
     /// - Parameters:
-    ///   - members: The server version of each member, or nil if it is unreachable. An unreachable member may be old, so it
-    ///     blocks an increase.
+    ///   - members: The server version of each member, or nil if it is unreachable. An unreachable member may be old,
+    ///     so it blocks an increase.
     ///   - current: The current cluster version; empty if none has been decided.
     /// - Returns: The new version, or nil if the version does not change.
     package static func decide(members: [String?], current: String) -> ClusterVersion? {

@@ -29,14 +29,15 @@ package final class LeadershipTransfer: ReplicaComponent {
         transfer(to: MemberID(target), timeout: context.requestTimeout, completion)
     }
 
-    /// Prepares a shutdown. Completes when another member leads or an election timeout has passed, and at once if there is no
-    /// leadership to transfer.
+    /// Prepares a shutdown. Completes when another member leads or an election timeout has passed, and at once if there
+    /// is no leadership to transfer.
     package func handOver(completion: @escaping () -> Void) {
         // If the cluster has moved on without this member, there is no leadership to transfer.
         let isInCluster = !membership.state.isRemoved || membership.state.isLocalRemovalApplied
         guard disk.stage == .running, raft.isLeading, !raft.isSingleVoter, isInCluster else { return completion() }
         disk.enter(.transferringLeadership)
-        // The shutdown closes the connections, so the messages of the update in which the leader changes must leave first.
+        // The shutdown closes the connections, so the messages of the update in which the leader changes must leave
+        // first.
         transfer(to: nil, timeout: raft.electionTimeout) { [timers] _ in timers.execute(completion) }
     }
 

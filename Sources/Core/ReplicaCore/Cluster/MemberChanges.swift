@@ -10,7 +10,10 @@ package final class MemberChanges: ReplicaComponent {
     private let reads: Reads
     private let accounts: Accounts
 
-    init(_ context: ReplicaContext, _ membership: Membership, _ proposals: Proposals, _ reads: Reads, _ accounts: Accounts) {
+    init(
+        _ context: ReplicaContext, _ membership: Membership, _ proposals: Proposals, _ reads: Reads,
+        _ accounts: Accounts
+    ) {
         self.context = context
         self.membership = membership
         self.proposals = proposals
@@ -19,9 +22,13 @@ package final class MemberChanges: ReplicaComponent {
     }
 
     /// - Parameter authVersion: The `Accounts.version` that authorised the request; nil for the current one.
-    package func change(_ change: MemberChange, authVersion: UInt64? = nil, completion: @escaping (MemberChangeResult) -> Void) {
+    package func change(
+        _ change: MemberChange, authVersion: UInt64? = nil, completion: @escaping (MemberChangeResult) -> Void
+    ) {
         let version = authVersion ?? accounts.version
-        let proceed = { [self] in confirmAuthorization(version: version, completion) { [self] in propose(change, completion) } }
+        let proceed = { [self] in
+            confirmAuthorization(version: version, completion) { [self] in propose(change, completion) }
+        }
         work.perform {
             if context.configuration.isStrict {
                 runStrictCheck(change, attemptsLeft: Self.maxCheckAttempts, completion, then: proceed)
@@ -32,7 +39,9 @@ package final class MemberChanges: ReplicaComponent {
     }
 
     /// - Parameter authVersion: As in `change`.
-    package func addLearner(peerURLs: [String], authVersion: UInt64? = nil, completion: @escaping (MemberChangeResult) -> Void) {
+    package func addLearner(
+        peerURLs: [String], authVersion: UInt64? = nil, completion: @escaping (MemberChangeResult) -> Void
+    ) {
         work.perform {
             confirmAuthorization(version: authVersion ?? accounts.version, completion) { [self] in
                 propose(adding: peerURLs, isLearner: true, completion)
@@ -41,7 +50,9 @@ package final class MemberChanges: ReplicaComponent {
     }
 
     package func promote(member id: UInt64, completion: @escaping (PromotionResult) -> Void) {
-        guard let member = membership.state.active.first(where: { $0.id.value == id }) else { return completion(.unknown) }
+        guard let member = membership.state.active.first(where: { $0.id.value == id }) else {
+            return completion(.unknown)
+        }
         guard member.isLearner else { return completion(.notALearner) }
         guard hasCaughtUp(member) else { return completion(.notInSync) }
         work.perform {
@@ -62,12 +73,17 @@ package final class MemberChanges: ReplicaComponent {
     package func upgradeStatus() -> UpgradeStatus {
         let state = membership.state
         let connected = network.connections.keys
-        let members = membership.records.map { (record: $0, program: state.program(of: MemberID($0.id), connected: connected)) }
+        let members = membership.records.map {
+            (record: $0, program: state.program(of: MemberID($0.id), connected: connected))
+        }
         return UpgradeStatus(format: state.format, members: members)
     }
 
-    /// Raises the cluster's format, if every member supports the new one. The ReadIndex round also makes the member list current.
-    package func finalizeUpgrade(to format: Int, authVersion: UInt64, completion: @escaping (MemberChangeResult) -> Void) {
+    /// Raises the cluster's format, if every member supports the new one. The ReadIndex round also makes the member
+    /// list current.
+    package func finalizeUpgrade(
+        to format: Int, authVersion: UInt64, completion: @escaping (MemberChangeResult) -> Void
+    ) {
         work.perform {
             confirmAuthorization(version: authVersion, completion) { [self] in
                 guard format > membership.state.format else { return work.add(.other { completion(.done(nil)) }) }
@@ -79,16 +95,17 @@ package final class MemberChanges: ReplicaComponent {
 
     // MARK: Checks
 
-    /// Whether a learner may be promoted: a voter that lags far behind could stall a cluster that needs its acknowledgement. Only
-    /// the leader knows the lag; other members check whether the learner has started.
+    /// Whether a learner may be promoted: a voter that lags far behind could stall a cluster that needs its
+    /// acknowledgement. Only the leader knows the lag; other members check whether the learner has started.
     private func hasCaughtUp(_ learner: Member) -> Bool {
         guard raft.isLeading else { return !learner.clientURLs.isEmpty }
         let matched = raft.machine.core.matched(of: [learner.id])[learner.id]?.value ?? 0
         return Double(matched) >= 0.9 * Double(raft.committed.value)
     }
 
-    /// Proceeds once a ReadIndex round has shown that the users and roles that authorised a change are current. A membership
-    /// entry names no user, so apply cannot check it. This runs after the strict check, which rejects quickly without a quorum.
+    /// Proceeds once a ReadIndex round has shown that the users and roles that authorised a change are current. A
+    /// membership entry names no user, so apply cannot check it. This runs after the strict check, which rejects
+    /// quickly without a quorum.
     private func confirmAuthorization(
         version: UInt64, _ completion: @escaping (MemberChangeResult) -> Void, then proceed: @escaping () -> Void
     ) {
@@ -102,9 +119,9 @@ package final class MemberChanges: ReplicaComponent {
         }
     }
 
-    /// Runs the strict reconfiguration check, retrying briefly where etcd rejects at once. The other members learn that a new
-    /// member has started and connected slightly later than a client that waits for it, so back-to-back changes would otherwise
-    /// fail occasionally.
+    /// Runs the strict reconfiguration check, retrying briefly where etcd rejects at once. The other members learn that
+    /// a new member has started and connected slightly later than a client that waits for it, so back-to-back changes
+    /// would otherwise fail occasionally.
     private func runStrictCheck(
         _ change: MemberChange, attemptsLeft: Int, _ completion: @escaping (MemberChangeResult) -> Void,
         then proceed: @escaping () -> Void
@@ -142,7 +159,9 @@ package final class MemberChanges: ReplicaComponent {
         propose(.add(Member(id: id, peerURLs: urls.sorted(), isLearner: isLearner)), added: added, completion)
     }
 
-    func propose(_ change: MembershipChange, added: MemberRecord? = nil, _ completion: @escaping (MemberChangeResult) -> Void) {
+    func propose(
+        _ change: MembershipChange, added: MemberRecord? = nil, _ completion: @escaping (MemberChangeResult) -> Void
+    ) {
         if let reason = proposals.adminRejection { return work.add(.other { completion(.unavailable(reason)) }) }
         // An undecodable entry would stop every member that applies it, now and at each restart.
         let payload = MembershipCodec.encode(change, time: clock.now, request: proposals.newRequest())
@@ -153,7 +172,8 @@ package final class MemberChanges: ReplicaComponent {
         let handleOutcome = { [membership, own = context.id] (outcome: ProposalTracker.AdminOutcome) in
             switch outcome {
             // The cluster has removed this member, as the client requested. This member may never see the entry itself.
-            case .unavailable(.stopped) where change == .remove(own) && membership.state.isRemoved: completion(.done(nil))
+            case .unavailable(.stopped) where change == .remove(own) && membership.state.isRemoved:
+                completion(.done(nil))
             case .unavailable(let reason): completion(.unavailable(reason))
             case .applied(.membershipRejected(_, let error)): completion(MemberChangeResult(error))
             case .applied: completion(.done(added))

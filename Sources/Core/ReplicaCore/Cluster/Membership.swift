@@ -11,7 +11,8 @@ package final class Membership: ReplicaComponent {
     init(_ context: ReplicaContext, _ stored: StoredReplica) {
         self.context = context
         state = ClusterMembership(
-            localID: context.id, context.configuration, stored.state.members, clusterVersion: stored.state.clusterVersion,
+            localID: context.id, context.configuration, stored.state.members,
+            clusterVersion: stored.state.clusterVersion,
             unapplied: UnappliedMembership(entries: stored.log.unapplied))
         state.format = stored.state.format
     }
@@ -39,7 +40,8 @@ package final class Membership: ReplicaComponent {
 
     // MARK: Changes
 
-    /// Records entries that are being appended to the log, and returns the requests that complete once they are durable.
+    /// Records entries that are being appended to the log, and returns the requests that complete once they are
+    /// durable.
     func recordAppended(_ entries: [LogEntry]) -> [UInt64] {
         let isLeading = raft.isLeading
         let appended = state.recordAppended(entries, isLeading: isLeading)
@@ -55,10 +57,12 @@ package final class Membership: ReplicaComponent {
         for result in batch.results {
             guard case .membership(let change) = result.outcome else { continue }
             switch change {
-            case .add(let member) where !member.isLearner && learners.contains(member.id): logEvent(.memberPromoted(member.id))
+            case .add(let member) where !member.isLearner && learners.contains(member.id):
+                logEvent(.memberPromoted(member.id))
             case .add(let member):
                 logEvent(
-                    .memberAdded(member.id, peerURLs: member.peerURLs, isLearner: member.isLearner, cluster: context.cluster))
+                    .memberAdded(
+                        member.id, peerURLs: member.peerURLs, isLearner: member.isLearner, cluster: context.cluster))
             case .clusterVersion(let version): update(clusterVersion: version)
             case .format(let format): update(format: format)
             case .remove(let member): logEvent(.memberRemoved(member, cluster: context.cluster))
@@ -96,8 +100,9 @@ package final class Membership: ReplicaComponent {
 
     /// Exits because this member was removed from the cluster.
     ///
-    /// A member that learns this from a peer exits at once (`nanoseconds` is nil). Together with another member that does not
-    /// know yet, it could otherwise form a quorum of the old configuration and acknowledge writes that the cluster will never see.
+    /// A member that learns this from a peer exits at once (`nanoseconds` is nil). Together with another member that
+    /// does not know yet, it could otherwise form a quorum of the old configuration and acknowledge writes that the
+    /// cluster will never see.
     private func exitAfterRemoval(after nanoseconds: Int64?) {
         guard !disk.isStopping, !state.isRemoved else { return }
         state.isRemoved = true

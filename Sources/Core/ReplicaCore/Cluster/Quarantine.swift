@@ -1,7 +1,8 @@
 import Replication
 
-/// Acts on doubts about this member's state. After any sign of corruption it checks its files, and feeds no backup or archive
-/// meanwhile. While `StateComparison` finds that its state differs from that of the others, it serves no data either.
+/// Acts on doubts about this member's state. After any sign of corruption it checks its files, and feeds no backup or
+/// archive meanwhile. While `StateComparison` finds that its state differs from that of the others, it serves no data
+/// either.
 package final class Quarantine: ReplicaComponent {
     let context: ReplicaContext
     private let clients: ClientRequests
@@ -20,7 +21,9 @@ package final class Quarantine: ReplicaComponent {
 
     /// Starts a round of the comparison.
     func requestDigests() {
-        guard !disk.isStopping, !raft.isSingleVoter || !raft.configuration.learners.isEmpty || disk.isQuarantined else { return }
+        guard !disk.isStopping, !raft.isSingleVoter || !raft.configuration.learners.isEmpty || disk.isQuarantined else {
+            return
+        }
         stateQueue.computeDigests()
     }
 

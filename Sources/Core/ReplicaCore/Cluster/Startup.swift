@@ -1,8 +1,8 @@
 import Codec
 import Members
 
-/// Brings this member into service: it catches up, publishes its name and URLs, and then admits clients. On the leader it also
-/// keeps the cluster version up to date.
+/// Brings this member into service: it catches up, publishes its name and URLs, and then admits clients. On the leader
+/// it also keeps the cluster version up to date.
 final class Startup: ReplicaComponent {
     let context: ReplicaContext
     /// Whether the applied state is at least as new as any response that this member sent before a restart.
@@ -10,7 +10,8 @@ final class Startup: ReplicaComponent {
     private let membership: Membership
     private let proposals: Proposals
     private let reads: Reads
-    /// The number of a ReadIndex request without a client. When it is released, everything committed before it is applied.
+    /// The number of a ReadIndex request without a client. When it is released, everything committed before it is
+    /// applied.
     private var barrier: UInt64?
     /// Called once, when clients may be served.
     private var onPublished: (() -> Void)?
@@ -25,7 +26,8 @@ final class Startup: ReplicaComponent {
     func begin(onPublished: @escaping () -> Void) {
         self.onPublished = onPublished
         guard !raft.isSingleVoter, !hasCaughtUp else { return }
-        // Wait for a ReadIndex round, so that clients never see older state than this member showed them before the restart.
+        // Wait for a ReadIndex round, so that clients never see older state than this member showed them before the
+        // restart.
         let number = reads.newNumber()
         barrier = number
         raft.step(.readRequested(number))
@@ -54,7 +56,9 @@ final class Startup: ReplicaComponent {
     private func publishSelf() {
         let isSingleVoter = raft.isSingleVoter
         let now = timers.monotonic
-        for change in membership.state.selfRegistrationChanges(isSingleVoter: isSingleVoter, at: now) { propose(change) }
+        for change in membership.state.selfRegistrationChanges(isSingleVoter: isSingleVoter, at: now) {
+            propose(change)
+        }
         decideClusterVersion()
     }
 
@@ -64,7 +68,9 @@ final class Startup: ReplicaComponent {
         let since = raft.leaderTracker.sinceMonotonic
         let now = timers.monotonic
         let connected = network.connections.keys
-        guard let version = membership.state.versionToPropose(leadingSince: since, at: now, connected: connected) else { return }
+        guard let version = membership.state.versionToPropose(leadingSince: since, at: now, connected: connected) else {
+            return
+        }
         propose(.clusterVersion(version.text))
     }
 
@@ -76,8 +82,8 @@ final class Startup: ReplicaComponent {
 
     /// Starts serving clients once this member has caught up and has published its name and URLs.
     ///
-    /// It also waits briefly for a cluster version, so that client writes follow the cluster's own initial entries. A member that
-    /// starts on a full disk cannot catch up. It admits clients only to send them to another member.
+    /// It also waits briefly for a cluster version, so that client writes follow the cluster's own initial entries. A
+    /// member that starts on a full disk cannot catch up. It admits clients only to send them to another member.
     func publishIfReady() {
         guard let onPublished, hasCaughtUp || disk.isStalled && raft.hasOtherLeader,
             membership.state.isPublished, !membership.state.clusterVersion.isEmpty || hasVersionWaitExpired,
@@ -96,8 +102,8 @@ final class Startup: ReplicaComponent {
         raft.leaderTracker.current != .none && nanosecondsSinceLeaderChange > Self.versionWaitNanoseconds
     }
 
-    /// With `--experimental-initial-corrupt-check`, clients wait for the first result. Peers that are too old never report, so
-    /// the wait is bounded.
+    /// With `--experimental-initial-corrupt-check`, clients wait for the first result. Peers that are too old never
+    /// report, so the wait is bounded.
     private var awaitsInitialComparison: Bool {
         guard context.configuration.checksStateAtStart, !raft.isSingleVoter, !disk.isQuarantined else { return false }
         return !raft.machine.comparison.wasConfirmed && nanosecondsSinceLeaderChange < Self.comparisonWaitNanoseconds

@@ -25,7 +25,9 @@ package final class Alarms: ReplicaComponent {
     /// The size in use above which the store may not grow; 0 if there is no limit.
     package var quotaBytes: UInt64 { quota.maxBytes }
 
-    func recordCapacity(_ bytes: UInt64, of member: MemberID) { capacities.record(bytes, of: member, at: timers.monotonic) }
+    func recordCapacity(_ bytes: UInt64, of member: MemberID) {
+        capacities.record(bytes, of: member, at: timers.monotonic)
+    }
 
     /// This member's `HealthReport.capacityBytes`. See docs/architecture/quota.md.
     var reportedCapacity: UInt64 {
@@ -79,8 +81,8 @@ package final class Alarms: ReplicaComponent {
         }
     }
 
-    /// The NOSPACE alarms that this member's quota governs. All members derive the same quota, and one that is full or down cannot
-    /// clear its own alarm.
+    /// The NOSPACE alarms that this member's quota governs. All members derive the same quota, and one that is full or
+    /// down cannot clear its own alarm.
     private var quotaAlarms: [MemberAlarm] {
         active.filter { $0.kind == .noSpace && (isDerived ? $0.member != 0 : $0.member == context.id.value) }
     }
@@ -98,6 +100,8 @@ package final class Alarms: ReplicaComponent {
         guard let raises = quota.requiredAlarmState(inUse: inUse, isRaised: alarm != nil) else { return }
         if isDerived, raises { logEvent(.storeFillsDisks(quotaBytes: quota.maxBytes)) }
         let member = alarm.map { MemberID($0.member) } ?? context.id
-        changes.propose(.alarm(member, .noSpace, isRaised: raises)) { [weak self] _ in self?.quota.alarmChangeCompleted() }
+        changes.propose(.alarm(member, .noSpace, isRaised: raises)) { [weak self] _ in
+            self?.quota.alarmChangeCompleted()
+        }
     }
 }

@@ -1,13 +1,14 @@
 import Codec
 import Raft
 
-/// The size of the largest store that each member's disk allows, from which the quota is derived if the operator sets none.
+/// The size of the largest store that each member's disk allows, from which the quota is derived if the operator sets
+/// none.
 struct DiskCapacities {
     private var reports: [MemberID: (bytes: UInt64, hasCap: Bool, time: MonotonicTime)] = [:]
     private let start: MonotonicTime
 
-    /// The low bits of a report tell that its sender has a cap. Release 1.1 rejects a further flag or field, and these bits change
-    /// the quota that it derives by less than a page.
+    /// The low bits of a report tell that its sender has a cap. Release 1.1 rejects a further flag or field, and these
+    /// bits change the quota that it derives by less than a page.
     private static let capMark: UInt64 = 0xfff
 
     /// The number that a member reports.
@@ -24,13 +25,14 @@ struct DiskCapacities {
         reports[member] = (capacity > 0 ? capacity : .max, capacity & Self.capMark == Self.capMark, now)
     }
 
-    /// Whether the voters that have reported no cap are a quorum, which can let the store outgrow the caps of the others.
+    /// Whether the voters that have reported no cap are a quorum, which can let the store outgrow the caps of the
+    /// others.
     func isQuorumWithoutCap(in configuration: Configuration) -> Bool {
         configuration.voters.count { reports[$0]?.hasCap == false } >= configuration.quorum
     }
 
-    /// The largest size that a quorum of the running voters can hold, so that a small or full disk stops no write unless it is
-    /// needed. Nil if they are no quorum.
+    /// The largest size that a quorum of the running voters can hold, so that a small or full disk stops no write
+    /// unless it is needed. Nil if they are no quorum.
     ///
     /// - Parameter time: A member that has been silent since then is down.
     func quota(in configuration: Configuration, heardSince time: MonotonicTime) -> UInt64? {

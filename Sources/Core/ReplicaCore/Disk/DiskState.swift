@@ -19,11 +19,14 @@ final class DiskState {
     private(set) var stage = Stage.running
     /// Whether the state differs from that of other members (`StateComparison`). A quarantined member serves no data.
     var isQuarantined: Bool
-    /// Whether a sign of corruption awaits the check of the state database. A suspect member feeds no backup and no archive.
+    /// Whether a sign of corruption awaits the check of the state database. A suspect member feeds no backup and no
+    /// archive.
     var isSuspect = false
-    /// Whether this member has not caught up since it started. It may then lack entries that it had applied and answered.
+    /// Whether this member has not caught up since it started. It may then lack entries that it had applied and
+    /// answered.
     var mayBeBehindItself = false
-    /// Whether this member cannot answer in time, and the others are a quorum that can. It then looks dead to its clients.
+    /// Whether this member cannot answer in time, and the others are a quorum that can. It then looks dead to its
+    /// clients.
     var isOutOfService = false
     /// As `RaftCore` was last told.
     var space = DiskSpace.free
@@ -44,19 +47,22 @@ final class DiskState {
     var stateStall: Unavailable? { reportedStall(of: .state) ?? (findings.isStateHanging ? .diskHangs(.state) : nil) }
     /// Whether a file cannot be written.
     var isStalled: Bool { logStall != nil || stateStall != nil }
-    /// Whether a leader may append the expiry of keys and leases. If only its state's disk hangs, the others still apply that.
+    /// Whether a leader may append the expiry of keys and leases. If only its state's disk hangs, the others still
+    /// apply that.
     var canExpire: Bool { logStall == nil && stalls[.state] == nil }
 
     /// The reason why this member cannot do its job, if any.
-    var fault: Unavailable? { logStall ?? stateStall ?? (findings.isUnheard ? .unheard : findings.isLagging ? .lagging : nil) }
+    var fault: Unavailable? {
+        logStall ?? stateStall ?? (findings.isUnheard ? .unheard : findings.isLagging ? .lagging : nil)
+    }
 
     func enter(_ next: Stage) { stage = max(stage, next) }
 
     /// Records the stall of one file, or its end.
     func update(_ file: WrittenFile, _ stall: WriteStall?) { stalls[file] = stall }
 
-    /// Returns the change to log, if any. A fault is logged at once, but recovery only after it has lasted, because a nearly full
-    /// disk changes state several times a second.
+    /// Returns the change to log, if any. A fault is logged at once, but recovery only after it has lasted, because a
+    /// nearly full disk changes state several times a second.
     func changeToLog(at now: MonotonicTime) -> DiskStateChange? {
         if let fault {
             lastFaultTime = now
@@ -72,8 +78,8 @@ final class DiskState {
 
     static let settleNanoseconds: Int64 = 2_000_000_000
 
-    /// Returns true periodically while the disk is writable. The caller then creates the ballast file, which allows a start on a
-    /// full disk, if it is missing.
+    /// Returns true periodically while the disk is writable. The caller then creates the ballast file, which allows a
+    /// start on a full disk, if it is missing.
     func shouldCheckBallast(at now: MonotonicTime) -> Bool {
         guard !isStalled, now >= nextBallastCheck else { return false }
         nextBallastCheck = now + Self.settleNanoseconds

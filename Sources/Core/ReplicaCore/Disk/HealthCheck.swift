@@ -2,10 +2,12 @@ import Codec
 import DequeModule
 import Raft
 
-/// Finds the faults that no error reports: a disk that hangs, a lag behind the cluster, and a leader that does not hear this member.
+/// Finds the faults that no error reports: a disk that hangs, a lag behind the cluster, and a leader that does not hear
+/// this member.
 ///
-/// A member is compared with the other voters, so that none is singled out when all are slow. Times are milliseconds for which the
-/// process has run; its own pause is no evidence against a disk or a peer. See "A sick member" in docs/architecture/raft.md.
+/// A member is compared with the other voters, so that none is singled out when all are slow. Times are milliseconds
+/// for which the process has run; its own pause is no evidence against a disk or a peer. See "A sick member" in
+/// docs/architecture/raft.md.
 struct HealthCheck {
     struct Findings: Equatable {
         /// Whether the disk has not answered for a request timeout.
@@ -13,7 +15,8 @@ struct HealthCheck {
         var isStateHanging = false
         /// Whether the log's disk is so slow that another member should lead, and the others can elect one.
         var isLogSlow = false
-        /// Whether requests cannot be answered in time for this reason, while the others are a quorum that can answer them.
+        /// Whether requests cannot be answered in time for this reason, while the others are a quorum that can answer
+        /// them.
         var isLagging = false
         var isUnheard = false
     }
@@ -44,7 +47,8 @@ struct HealthCheck {
     private var commit: Index = 0
     /// The commit index at each recent tick, until it is applied.
     private var backlog = Deque<(commit: Index, time: Int64)>()
-    /// From the first to the last of the leader's consecutive reports that it does not hear this member. Silence does not extend it.
+    /// From the first to the last of the leader's consecutive reports that it does not hear this member. Silence does
+    /// not extend it.
     private var unheard: (first: Int64, last: Int64)?
     private var lastKnewLeader: Int64 = 0
     /// Whether the others have committed entries long after this member last knew a leader. It does not hear that one.
@@ -103,7 +107,9 @@ struct HealthCheck {
         // A lost peer's commit index is forgotten with its report. This member may be the only one that can succeed it.
         let target = peers.reduce(commit) { max($0, $1.report.commit) }
         backlog.append((target, now))
-        while let first = backlog.first, min(first.commit, target) <= observed.applied || backlog.count > Self.maxBacklog {
+        while let first = backlog.first,
+            min(first.commit, target) <= observed.applied || backlog.count > Self.maxBacklog
+        {
             backlog.removeFirst()
         }
     }
@@ -111,7 +117,8 @@ struct HealthCheck {
     /// Whether the other voters whose reports meet the condition are a quorum, of which at least one serves clients.
     func areOthersQuorum(in configuration: Configuration, where isMet: (HealthReport) -> Bool) -> Bool {
         let others = peers.filter { configuration.voters.contains($0.id) && isMet($0.report) }
-        return others.contains(where: \.report.isServing) && others.count + (hasHiddenLeader ? 1 : 0) >= configuration.quorum
+        return others.contains(where: \.report.isServing)
+            && others.count + (hasHiddenLeader ? 1 : 0) >= configuration.quorum
     }
 
     /// - Parameter isOutOfService: Lowers the limit for a delay, so that a member does not return just below it.

@@ -1,8 +1,8 @@
 import Codec
 import Raft
 
-/// Acts on the faults of this member: hands over the leadership, takes the member out of service while only the others can answer
-/// in time, and tells the operator, the machine and the peers.
+/// Acts on the faults of this member: hands over the leadership, takes the member out of service while only the others
+/// can answer in time, and tells the operator, the machine and the peers.
 final class HealthMonitor: ReplicaComponent {
     let context: ReplicaContext
     private let pipeline: CommitPipeline
@@ -11,7 +11,8 @@ final class HealthMonitor: ReplicaComponent {
     private let alarms: Alarms
     private var check: HealthCheck
     private var lastTick: MonotonicTime
-    /// Until then, a write failure that has ended keeps the member out of service. A nearly full disk fails now and then.
+    /// Until then, a write failure that has ended keeps the member out of service. A nearly full disk fails now and
+    /// then.
     private var failureSettles = MonotonicTime.min
     /// By then, the clients that were sent away have connected to the others.
     private var clientsMoved = MonotonicTime.min
@@ -21,7 +22,10 @@ final class HealthMonitor: ReplicaComponent {
     /// The replica ticks more often while it fails many requests.
     private static let minTickNanoseconds: Int64 = 200_000_000
 
-    init(_ context: ReplicaContext, _ pipeline: CommitPipeline, _ clients: ClientRequests, _ startup: Startup, _ alarms: Alarms) {
+    init(
+        _ context: ReplicaContext, _ pipeline: CommitPipeline, _ clients: ClientRequests, _ startup: Startup,
+        _ alarms: Alarms
+    ) {
         self.context = context
         self.pipeline = pipeline
         self.clients = clients
@@ -31,8 +35,8 @@ final class HealthMonitor: ReplicaComponent {
         lastTick = context.host.timers.monotonic
     }
 
-    /// Passes on the digests that the apply thread returns at each tick. The peers must not wait for the archiver of a member with
-    /// a fault, which may be unable to say so itself.
+    /// Passes on the digests that the apply thread returns at each tick. The peers must not wait for the archiver of a
+    /// member with a fault, which may be unable to say so itself.
     func handleDigests(_ digests: [StateDigest]) {
         var reports = files.archiveReports
         for slot in reports.indices where disk.fault != nil { reports[slot].isAvailable = false }
@@ -62,8 +66,8 @@ final class HealthMonitor: ReplicaComponent {
         update()
         if exchange(&wasStalled, with: disk.isStalled), !disk.isStalled { network.broadcastDiskSpaceAvailable() }
         let isServing = disk.fault == nil && !disk.isOutOfService && !disk.isQuarantined && startup.hasCaughtUp
-        for peer in raft.configuration.voters + raft.configuration.learners where peer != context.id && network.isConnected(peer)
-        {
+        for peer in raft.configuration.voters + raft.configuration.learners
+        where peer != context.id && network.isConnected(peer) {
             var report = check.report(for: peer, isServing: isServing, canWriteLog: disk.logStall == nil)
             report.capacityBytes = alarms.reportedCapacity
             network.send(.health(from: context.id, to: peer, report))

@@ -6,13 +6,13 @@ struct Quota {
     let isStrict: Bool
     /// Whether an alarm change has been proposed and has not completed.
     private var isChangeInFlight = false
-    /// Whether a write was rejected since the last call of `requiredAlarmState`. The store's size is an estimate that dips during
-    /// a flush, so it is not measured again.
+    /// Whether a write was rejected since the last call of `requiredAlarmState`. The store's size is an estimate that
+    /// dips during a flush, so it is not measured again.
     private var hasRejected = false
     /// The size of the largest write that was rejected for the current alarm.
     private var rejectedBytes: UInt64 = 0
-    /// The free space at which the alarm is cleared: enough for the rejected write, so that the alarm does not flap. The upper
-    /// bound lets it clear after a write that could never fit.
+    /// The free space at which the alarm is cleared: enough for the rejected write, so that the alarm does not flap.
+    /// The upper bound lets it clear after a write that could never fit.
     private var requiredFreeBytes: UInt64 { min(max(rejectedBytes, maxBytes / 16), maxBytes - maxBytes / 4) }
 
     init(maxBytes: UInt64, isStrict: Bool) {
@@ -37,8 +37,8 @@ struct Quota {
 
     func isFull(inUse: UInt64) -> Bool { maxBytes > 0 && inUse > maxBytes || hasRejected }
 
-    /// Returns the new state of this member's alarm, or nil if it need not change. The caller proposes the change and then calls
-    /// `alarmChangeCompleted`.
+    /// Returns the new state of this member's alarm, or nil if it need not change. The caller proposes the change and
+    /// then calls `alarmChangeCompleted`.
     mutating func requiredAlarmState(inUse: UInt64, isRaised: Bool) -> Bool? {
         guard maxBytes > 0, !isChangeInFlight else { return nil }
         let isFull = isFull(inUse: inUse)

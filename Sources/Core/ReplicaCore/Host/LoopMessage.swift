@@ -14,8 +14,8 @@ package enum LoopMessage: Sendable {
     case fetched(Message, [EntryPayload]?)
     case applied(AppliedBatch)
     case read(number: UInt64, ReadResult)
-    /// The events found by a catch-up query, and the first revision that is not complete, with the position in it if it is
-    /// read in pieces.
+    /// The events found by a catch-up query, and the first revision that is not complete, with the position in it if it
+    /// is read in pieces.
     case changes(CatchUpQuery, [MVCCEvent], next: Int64, rest: RevisionCursor?)
     /// Nil if the lease has ended.
     case leaseKeys(LeaseKeyQuery, [[UInt8]]?)

@@ -1,8 +1,8 @@
 import Codec
 import Raft
 
-/// The files of the data directory other than the two databases. Each completion handler is called once, on the event loop,
-/// also for a copy that is cancelled. No call waits for the disk.
+/// The files of the data directory other than the two databases. Each completion handler is called once, on the event
+/// loop, also for a copy that is cancelled. No call waits for the disk.
 package protocol ReplicaFiles: AnyObject {
     /// Paths for the log messages.
     var memberDirectory: String { get }
@@ -31,14 +31,17 @@ package protocol ReplicaFiles: AnyObject {
     func makeBackup(number: Int, mayBeStale: Bool, completion: @escaping (Result<FinishedBackup, CopyFailure>) -> Void)
         -> any Cancellable
     /// Prepares a copy of the state database for a member.
-    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any Cancellable
+    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void)
+        -> any Cancellable
     /// Verifies a received snapshot. The replica then installs or removes it.
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void)
     /// Removes a received snapshot.
     func remove(_ path: String)
-    /// Recomputes the state hash from the state database, and calls `onSound` if it matches. Otherwise the member restarts to heal.
+    /// Recomputes the state hash from the state database, and calls `onSound` if it matches. Otherwise the member
+    /// restarts to heal.
     func checkState(onSound: @escaping () -> Void)
-    /// Reports the applied index, regularly from when this member has caught up. It leaves the archive alone before the first call.
+    /// Reports the applied index, regularly from when this member has caught up. It leaves the archive alone before the
+    /// first call.
     func archive(upTo index: Index)
     /// Stops or resumes making base snapshots and feeding the archive.
     func suspendArchiving(_ isSuspended: Bool)
@@ -89,7 +92,7 @@ package struct FinishedBackup: Sendable {
     package init(source: CopySource, stateHash: String) {
         self.source = source
         self.stateHash = stateHash
-     }
+    }
 }
 
 /// The reason why a copy could not be made or verified.

@@ -6,8 +6,8 @@ import V2Store
 
 /// Everything outside a `Replica`. The server implements it with threads, files and sockets.
 ///
-/// All calls are made on the replica's event loop, and all closures must be called on it. Only `PeerNetwork` may call a closure
-/// or the replica before it returns.
+/// All calls are made on the replica's event loop, and all closures must be called on it. Only `PeerNetwork` may call a
+/// closure or the replica before it returns.
 package struct ReplicaHost {
     let run: UInt64
     let timers: any ReplicaTimers
@@ -26,7 +26,8 @@ package struct ReplicaHost {
     package init(
         run: UInt64, timers: any ReplicaTimers, log: any LogQueue, state: any StateQueue, files: any ReplicaFiles,
         network: any PeerNetwork,
-        logEvent: @escaping (ReplicaLogEvent) -> Void, fail: @escaping (String) -> Never, onRemoved: @escaping () -> Void
+        logEvent: @escaping (ReplicaLogEvent) -> Void, fail: @escaping (String) -> Never,
+        onRemoved: @escaping () -> Void
     ) {
         self.run = run
         self.timers = timers
@@ -85,21 +86,23 @@ package protocol LogQueue: AnyObject {
     func compact(upTo index: Index)
     /// Reads the payloads of an append for a peer. Result: `fetched`.
     func fetch(_ message: Message)
-    /// Replaces the log, and then the state, with a snapshot from `ReplicaFiles.verifySnapshot`. Result: `installed`, after the
-    /// results of all entries that were dispatched before, except those that a stalled flush holds back.
+    /// Replaces the log, and then the state, with a snapshot from `ReplicaFiles.verifySnapshot`. Result: `installed`,
+    /// after the results of all entries that were dispatched before, except those that a stalled flush holds back.
     func install(_ snapshot: SnapshotCopy)
     func sampleLogDisk() -> DiskSample
 }
 
 /// The queue of the apply thread. Results return through `Replica.receive` as the `LoopMessage` that each method names.
 ///
-/// A request sees at least the entries whose `applied` messages had arrived. No result is ahead of those messages before it, but
-/// that of a read may be behind them. So may that of a v3 catch-up query; that of a v2 history lookup reflects exactly them.
+/// A request sees at least the entries whose `applied` messages had arrived. No result is ahead of those messages
+/// before it, but that of a read may be behind them. So may that of a v3 catch-up query; that of a v2 history lookup
+/// reflects exactly them.
 package protocol StateQueue: AnyObject {
-    /// Whether so much is queued that no more entries should be submitted. An `applied` message follows the end of a backlog.
+    /// Whether so much is queued that no more entries should be submitted. An `applied` message follows the end of a
+    /// backlog.
     var isBacklogged: Bool { get }
-    /// During a long flush, the size of pending proposals from which writes that add data must wait; 0 once the write buffer is
-    /// full. Otherwise applying them would wait for the flush, and all reads with it.
+    /// During a long flush, the size of pending proposals from which writes that add data must wait; 0 once the write
+    /// buffer is full. Otherwise applying them would wait for the flush, and all reads with it.
     var pendingBytesAllowed: Int { get }
     /// The size of the state database, and the part of it that is in use. Changes that are not yet flushed count too.
     var storeBytes: (total: UInt64, inUse: UInt64) { get }

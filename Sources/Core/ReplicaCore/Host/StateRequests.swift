@@ -22,7 +22,8 @@ package struct V2Read: Sendable {
     package let encoder: (any ListingEncoding)?
 }
 
-/// A request to the apply thread to search the history for a v2 watch, and to record the events of its path from then on.
+/// A request to the apply thread to search the history for a v2 watch, and to record the events of its path from then
+/// on.
 package struct V2WatchLookup: Sendable {
     package let token: WatchToken
     package let path: TreePath

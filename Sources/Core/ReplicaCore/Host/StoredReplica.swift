@@ -18,7 +18,8 @@ package struct StoredReplica {
         ///   - unapplied: The membership entries that are not applied.
         ///   - bytes: The size of the entries in the file.
         package init(
-            hardState: HardState, terms: TermRuns, changes: [(Index, ConfigurationChange)], unapplied: [LogEntry], bytes: Int
+            hardState: HardState, terms: TermRuns, changes: [(Index, ConfigurationChange)], unapplied: [LogEntry],
+            bytes: Int
         ) {
             self.hardState = hardState
             self.terms = terms
@@ -38,7 +39,8 @@ package struct StoredReplica {
     /// - Parameters:
     ///   - durable: The index up to which the state database survives a power failure.
     ///   - isDiverged: Whether an earlier run has called `ReplicaFiles.recordDivergence`.
-    package init(member: MemberID, cluster: ClusterID, log: Log, state: AppliedState, durable: Index, isDiverged: Bool) {
+    package init(member: MemberID, cluster: ClusterID, log: Log, state: AppliedState, durable: Index, isDiverged: Bool)
+    {
         self.member = member
         self.cluster = cluster
         self.log = log
@@ -48,7 +50,9 @@ package struct StoredReplica {
     }
 
     /// - Parameter now: Monotonic milliseconds.
-    func makeMachine(_ configuration: ReplicaConfiguration, now: UInt64, incarnation: UInt64, seed: UInt64) -> ReplicaMachine {
+    func makeMachine(_ configuration: ReplicaConfiguration, now: UInt64, incarnation: UInt64, seed: UInt64)
+        -> ReplicaMachine
+    {
         var coreSettings =
             configuration.coreSettings
             ?? CoreSettings(
@@ -64,7 +68,8 @@ package struct StoredReplica {
         let policy = LogCompactionPolicy(
             entriesPerCompaction: configuration.snapshotCount,
             bytesPerCompaction: scale * LogCompactionPolicy.defaultBytesPerCompaction,
-            retainedEntries: configuration.retainedEntries, retainedBytes: scale * LogCompactionPolicy.defaultRetainedBytes,
+            retainedEntries: configuration.retainedEntries,
+            retainedBytes: scale * LogCompactionPolicy.defaultRetainedBytes,
             compactedIndex: log.terms.compacted.index, durable: durable,
             last: log.terms.last.index, bytes: log.bytes)
         return ReplicaMachine(
@@ -79,8 +84,8 @@ package struct UnappliedMembership {
     var additions: [MemberID: [String]] = [:]
     /// The new peer URLs of updated members.
     var peerURLUpdates: [MemberID: [String]] = [:]
-    /// The client URLs of members that have published them. A member that has lost its data must not be mistaken for one that
-    /// never started.
+    /// The client URLs of members that have published them. A member that has lost its data must not be mistaken for
+    /// one that never started.
     var clientURLs: [MemberID: [String]] = [:]
     /// The index of the last removal.
     package var lastRemoval: Index?
@@ -92,7 +97,8 @@ extension UnappliedMembership {
         for entry in entries {
             switch MembershipCodec.decode(entry.payload) {
             case .add(let member) where entry.payload.configurationChange != nil: additions[member.id] = member.peerURLs
-            case .update(let id, let peerURLs) where !MembershipCodec.isVoid(entry.payload): peerURLUpdates[id] = peerURLs
+            case .update(let id, let peerURLs) where !MembershipCodec.isVoid(entry.payload):
+                peerURLUpdates[id] = peerURLs
             case .publish(let id, _, let urls): clientURLs[id] = urls
             case .remove where !MembershipCodec.isVoid(entry.payload): lastRemoval = entry.index
             default: break

@@ -44,7 +44,8 @@ struct LeaseForwarder {
         case lookUpKeys(LeaseKeyQuery)
     }
 
-    /// Handles the leader's response. Returns nil if the request is no longer pending or was queued for the next key lookup.
+    /// Handles the leader's response. Returns nil if the request is no longer pending or was queued for the next key
+    /// lookup.
     mutating func handleResponse(_ number: UInt64, _ time: LeaseTime?) -> NextStep? {
         guard let request = waitList[number] else { return nil }
         if let time, let keys = request.keys {
@@ -64,7 +65,9 @@ struct LeaseForwarder {
     /// Completes the requests that wait for a key lookup.
     ///
     /// - Parameter keys: Nil if the lease has ended since the leader responded.
-    mutating func keys(_ query: LeaseKeyQuery, _ keys: [[UInt8]]?) -> (deliveries: [DeferredCallback], isWantedAgain: Bool) {
+    mutating func keys(_ query: LeaseKeyQuery, _ keys: [[UInt8]]?) -> (
+        deliveries: [DeferredCallback], isWantedAgain: Bool
+    ) {
         guard let lookup = keyLookups.removeValue(forKey: query) else { return ([], false) }
         let pending = lookup.now.filter { waitList[$0] != nil }
         let bytes = (keys ?? []).reduce(1) { $0 + $1.count + Self.bytesPerKey }
@@ -89,7 +92,8 @@ struct LeaseForwarder {
     mutating func failTimedOut(at now: MonotonicTime) -> [DeferredCallback] {
         let expired = waitList.removeExpired(at: now)
         // A lookup can wait for a flush, and so outlast any number of requests.
-        let queries = Set(expired.compactMap { request in request.keys.map { LeaseKeyQuery(lease: request.lease, $0) } })
+        let queries = Set(
+            expired.compactMap { request in request.keys.map { LeaseKeyQuery(lease: request.lease, $0) } })
         for query in queries { keyLookups[query]?.next.removeAll { [waitList] in waitList[$0] == nil } }
         return expired.map { Self.failure(of: $0, .timedOut) }
     }

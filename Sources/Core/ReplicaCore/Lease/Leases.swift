@@ -17,7 +17,10 @@ package final class Leases: ReplicaComponent {
     private var isRetryScheduled = false
     private var isSliceScheduled = false
 
-    init(_ context: ReplicaContext, _ state: AppliedState, _ membership: Membership, _ proposals: Proposals, _ reads: Reads) {
+    init(
+        _ context: ReplicaContext, _ state: AppliedState, _ membership: Membership, _ proposals: Proposals,
+        _ reads: Reads
+    ) {
         self.context = context
         self.membership = membership
         self.proposals = proposals
@@ -35,7 +38,8 @@ package final class Leases: ReplicaComponent {
 
     package var list: LeaseList { lessor.list }
 
-    /// The reason not to propose a grant, if any. Short leases have further room, which long ones therefore cannot take for good.
+    /// The reason not to propose a grant, if any. Short leases have further room, which long ones therefore cannot take
+    /// for good.
     func rejection(of command: MVCCCommand) -> Unavailable? {
         guard case .grant(_, let seconds) = command else { return nil }
         let limit = context.configuration.maxLeases
@@ -63,7 +67,8 @@ package final class Leases: ReplicaComponent {
         work.perform { attemptRequest(number) }
     }
 
-    /// Serves the request locally on the leader, or forwards it. Retries until the deadline while no leader can respond.
+    /// Serves the request locally on the leader, or forwards it. Retries until the deadline while no leader can
+    /// respond.
     private func attemptRequest(_ number: UInt64) {
         guard !disk.isStopping, let request = forwarder.pendingRequest(number) else { return }
         if raft.isLeading {
@@ -87,8 +92,8 @@ package final class Leases: ReplicaComponent {
         scheduleRetries()
     }
 
-    /// One timer serves all requests. With one each, a fleet without a leader would keep the loop from polling, and so from
-    /// electing one.
+    /// One timer serves all requests. With one each, a fleet without a leader would keep the loop from polling, and so
+    /// from electing one.
     private func scheduleRetries(isBehind: Bool = false) {
         guard !isRetryScheduled, retries.count > 0, !disk.isStopping else { return }
         isRetryScheduled = true
@@ -104,7 +109,8 @@ package final class Leases: ReplicaComponent {
     private func serveRequest(_ lease: Int64, renews: Bool, _ completion: @escaping (LeaseLookupResult) -> Void) {
         guard lessor.isLeading, !disk.isQuarantined else { return completion(.unknown) }
         if renews, lessor.beginRenewal(lease, at: timers.monotonic) { return confirmRenewal(of: lease, completion) }
-        // An overdue lease is neither renewed nor gone until its expiry is applied: a leader change can still bring it back.
+        // An overdue lease is neither renewed nor gone until its expiry is applied: a leader change can still bring it
+        // back.
         if renews, lessor.contains(lease) { return completion(.unknown) }
         // Another member may have applied more, and acknowledged a grant or a revoke.
         reads.waitForReadIndex { [self] failure in
@@ -117,8 +123,8 @@ package final class Leases: ReplicaComponent {
         }
     }
 
-    /// Acknowledges a renewal once a quorum has confirmed the leadership and the reset of the lease's checkpoint, if it has one,
-    /// is committed. It does not wait for apply.
+    /// Acknowledges a renewal once a quorum has confirmed the leadership and the reset of the lease's checkpoint, if it
+    /// has one, is committed. It does not wait for apply.
     private func confirmRenewal(of lease: Int64, _ completion: @escaping (LeaseLookupResult) -> Void) {
         if let reset = lessor.checkpointReset(of: lease, at: timers.monotonic) { append(reset) }
         reads.confirmLeadership(committed: lessor.resetIndex(of: lease)) { [self] failure in
@@ -174,7 +180,9 @@ package final class Leases: ReplicaComponent {
         }
     }
 
-    func failKeys(of query: LeaseKeyQuery, _ reason: Unavailable) { work.add(contentsOf: forwarder.failKeys(of: query, reason)) }
+    func failKeys(of query: LeaseKeyQuery, _ reason: Unavailable) {
+        work.add(contentsOf: forwarder.failKeys(of: query, reason))
+    }
     func failTimedOut(at now: MonotonicTime) { work.add(contentsOf: forwarder.failTimedOut(at: now)) }
     func failAll(_ reason: Unavailable) { work.inSlices(forwarder.failAll(reason)) { [unowned work] in work.add($0) } }
 
@@ -184,7 +192,8 @@ package final class Leases: ReplicaComponent {
         let now = timers.monotonic
         let noOpIndex = raft.machine.noOpIndex
         for offset in batch.results.indices {
-            // Timers start after the entries of earlier terms, which may reset checkpoints, and before this leader's own grants.
+            // Timers start after the entries of earlier terms, which may reset checkpoints, and before this leader's
+            // own grants.
             if batch.index(ofResult: offset) == noOpIndex { startTimers(at: now) }
             guard case .mvcc(.success(let outcome), _, _) = batch.results[offset].outcome else { continue }
             switch outcome {
@@ -231,8 +240,8 @@ package final class Leases: ReplicaComponent {
         }
     }
 
-    /// Proposes the expiry of overdue leases. Requires that a quorum has confirmed the leadership, or that this is the only
-    /// voter.
+    /// Proposes the expiry of overdue leases. Requires that a quorum has confirmed the leadership, or that this is the
+    /// only voter.
     private func expireLeases() {
         // A quarantined leader rejects renewals, so it must not expire leases either.
         guard raft.isEstablishedLeader, lessor.isLeading, disk.canExpire, !disk.isStopping, !disk.isQuarantined else {
@@ -241,19 +250,23 @@ package final class Leases: ReplicaComponent {
         let due = lessor.takeExpired(at: timers.monotonic, maxCount: Self.maxExpiriesPerTick)
         if due.count < Self.maxExpiriesPerTick, lessor.hasExpired(at: timers.monotonic) { maintainSoon() }
         metrics.counters.mvcc.leasesExpired += UInt64(due.count)
-        // One entry per lease: its keys are deleted at one revision, and a lease with very many keys does not delay other
-        // expiries.
+        // One entry per lease: its keys are deleted at one revision, and a lease with very many keys does not delay
+        // other expiries.
         let expiries = due.map {
-            MVCCCodec.encode(.revoke(leases: [$0], isExpiry: true), time: clock.now, client: [], request: proposals.newRequest())
+            MVCCCodec.encode(
+                .revoke(leases: [$0], isExpiry: true), time: clock.now, client: [], request: proposals.newRequest())
         }
-        // Never forward these: the confirmation may predate a pause during which the leases were renewed with another leader.
+        // Never forward these: the confirmation may predate a pause during which the leases were renewed with another
+        // leader.
         raft.step(.leaderProposed(expiries))
     }
 
     /// Records the lease changes among entries that this leader has appended to its log.
     func recordAppended(_ entries: [LogEntry]) {
         for entry in entries {
-            if let command = MVCCCodec.decodeLeaseChange(entry.payload) { lessor.recordAppended(command, at: entry.index) }
+            if let command = MVCCCodec.decodeLeaseChange(entry.payload) {
+                lessor.recordAppended(command, at: entry.index)
+            }
         }
     }
 
@@ -261,10 +274,11 @@ package final class Leases: ReplicaComponent {
         context.configuration.checkpointsLeases && !disk.isStalled && !disk.isStopping && !disk.isQuarantined
     }
 
-    /// Appends the checkpoint to this leader's log or drops it. It is never forwarded, because another leader has another lease
-    /// clock.
+    /// Appends the checkpoint to this leader's log or drops it. It is never forwarded, because another leader has
+    /// another lease clock.
     private func append(_ checkpoint: LeaseCheckpoint) {
-        let payload = MVCCCodec.encode(.checkpoint(checkpoint), time: clock.now, client: [], request: proposals.newRequest())
+        let payload = MVCCCodec.encode(
+            .checkpoint(checkpoint), time: clock.now, client: [], request: proposals.newRequest())
         raft.step(.leaderProposed([payload]))
     }
 

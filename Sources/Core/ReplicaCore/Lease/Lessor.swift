@@ -3,18 +3,18 @@ import HeapModule
 import MVCC
 import Raft
 
-/// Returns the IDs of the leases at one moment, ordered by expiry time on the leader and by ID elsewhere. It sorts them, so it is
-/// called off the replica's loop.
+/// Returns the IDs of the leases at one moment, ordered by expiry time on the leader and by ID elsewhere. It sorts
+/// them, so it is called off the replica's loop.
 package typealias LeaseList = @Sendable () -> [Int64]
 
 /// The applied leases and, on the leader, their timers.
 ///
-/// The existence of a lease is replicated through the log, but only the leader knows when it expires. As in etcd, a new leader
-/// grants each lease its full TTL again, or the remainder from its checkpoint, so a leader change never expires a lease early. An
-/// expiry is a log entry, proposed only by a leader that a quorum has just confirmed.
+/// The existence of a lease is replicated through the log, but only the leader knows when it expires. As in etcd, a new
+/// leader grants each lease its full TTL again, or the remainder from its checkpoint, so a leader change never expires
+/// a lease early. An expiry is a log entry, proposed only by a leader that a quorum has just confirmed.
 ///
-/// The leader also tracks its own log ahead of apply (`recordAppended`), because a follower may already have applied and
-/// acknowledged those entries. Times of type `Int64` are on the lease clock (`LeaseCheckpoint`).
+/// The leader also tracks its own log ahead of apply (`recordAppended`), because a follower may already have applied
+/// and acknowledged those entries. Times of type `Int64` are on the lease clock (`LeaseCheckpoint`).
 struct Lessor {
     private struct Due: Comparable {
         let at: MonotonicTime
@@ -72,9 +72,11 @@ struct Lessor {
     private struct Timer {
         /// The end that clients were promised. Time-to-live calls report it and checkpoints record it.
         var promisedEnd: MonotonicTime
-        /// The time of expiry: `promisedEnd`, or later during a grace period and after a renewal that was not acknowledged.
+        /// The time of expiry: `promisedEnd`, or later during a grace period and after a renewal that was not
+        /// acknowledged.
         var end: MonotonicTime
-        /// The time of this lease's valid entry in `expiryHeap`. Other entries may exist, because an ID can be granted again.
+        /// The time of this lease's valid entry in `expiryHeap`. Other entries may exist, because an ID can be granted
+        /// again.
         var heapTime: MonotonicTime
         /// The index of the entry that last reset the checkpoint.
         var resetIndex: Index = 0
@@ -86,7 +88,8 @@ struct Lessor {
     private static let second: Int64 = 1_000_000_000
     /// An expiry is proposed again after this interval if the lease still exists.
     private static let expiryRetryInterval = 3 * second
-    /// A leader change extends a lease by about this much. It is well below the shortest time to live at default settings, 2 s.
+    /// A leader change extends a lease by about this much. It is well below the shortest time to live at default
+    /// settings, 2 s.
     private static let checkpointInterval = 400 * millisecond
     /// Keeps a checkpoint entry below 200 KB; further leases go into the next one.
     private static let maxDeadlinesPerCheckpoint = 5000
@@ -102,7 +105,7 @@ struct Lessor {
             applied.byID.elements.map {
                 Due(at: leadership?.timer(of: $0.value, stored: timers[$0.id]).end ?? .zero, id: $0.id)
             }
-                .sorted().map(\.id)
+            .sorted().map(\.id)
         }
     }
 
@@ -128,7 +131,8 @@ struct Lessor {
         guard expiryHeap.count + timers.count <= 2 * BrokenInvariant.maxCheckedCount else { return }
         for (id, timer) in timers.elements {
             try require(contains(id) && timer.promisedEnd <= timer.end, "no lease expires before its promised end")
-            try require(expiryHeap.unordered.contains(Due(at: timer.heapTime, id: id)), "each lease is queued for its expiry")
+            try require(
+                expiryHeap.unordered.contains(Due(at: timer.heapTime, id: id)), "each lease is queued for its expiry")
         }
     }
 
@@ -189,8 +193,8 @@ struct Lessor {
 
     /// Starts the timers. Every entry of earlier terms must have been reported as applied.
     ///
-    /// - Parameter grace: extra time for clients to find the new leader. The lease clock runs during it, so repeated leader
-    ///   changes cannot keep a lease with a checkpoint alive.
+    /// - Parameter grace: extra time for clients to find the new leader. The lease clock runs during it, so repeated
+    ///   leader changes cannot keep a lease with a checkpoint alive.
     mutating func startLeading(at now: MonotonicTime, grace: Int64) {
         guard !isLeading else { return }
         leadership = Leadership(since: now, clock: applied.clock, grace: grace, nextCheckpoint: now)
@@ -237,7 +241,9 @@ struct Lessor {
     ///
     /// - Returns: false if the lease has no timer here or its time is over.
     mutating func beginRenewal(_ lease: Int64, at now: MonotonicTime) -> Bool {
-        guard let ttl = applied[lease]?.seconds, var timer = startTimer(of: lease), timer.end > now else { return false }
+        guard let ttl = applied[lease]?.seconds, var timer = startTimer(of: lease), timer.end > now else {
+            return false
+        }
         timer.end = max(timer.end, Self.end(ttl, from: now))
         timer.renewals += 1
         timers[lease] = timer
@@ -256,7 +262,8 @@ struct Lessor {
 
     /// Completes a renewal that `beginRenewal` started.
     ///
-    /// - Parameter committed: The commit index if a quorum has confirmed the leadership since `beginRenewal`, otherwise nil.
+    /// - Parameter committed: The commit index if a quorum has confirmed the leadership since `beginRenewal`, otherwise
+    ///   nil.
     /// - Returns: The response for the client, or nil if the renewal must not be acknowledged.
     mutating func finishRenewal(_ lease: Int64, at now: MonotonicTime, committed: Index?) -> LeaseTime? {
         guard let ttl = applied[lease]?.seconds, var timer = startTimer(of: lease) else { return nil }
@@ -272,7 +279,9 @@ struct Lessor {
 
     /// Nil if the lease has no timer here, or a revoke of it waits to be applied.
     func time(_ lease: Int64, at now: MonotonicTime) -> LeaseTime? {
-        guard let ttl = applied[lease]?.seconds, let timer = timer(of: lease), pendingRevokes[lease] == nil else { return nil }
+        guard let ttl = applied[lease]?.seconds, let timer = timer(of: lease), pendingRevokes[lease] == nil else {
+            return nil
+        }
         return LeaseTime(grantedSeconds: ttl, remainingSeconds: max(0, (timer.promisedEnd - now) / Self.second))
     }
 
@@ -295,9 +304,11 @@ struct Lessor {
     /// Whether a lease may have expired, which justifies confirming the leadership with a quorum.
     func hasExpired(at now: MonotonicTime) -> Bool { expiryHeap.min.map { $0.at <= now } ?? false }
 
-    /// Returns the leases whose expiry should be proposed now. A lease is returned again only after `expiryRetryInterval`.
+    /// Returns the leases whose expiry should be proposed now. A lease is returned again only after
+    /// `expiryRetryInterval`.
     ///
-    /// Leases with a pending revoke are skipped: after a revoke and a grant of the same ID, the expiry would end the new lease.
+    /// Leases with a pending revoke are skipped: after a revoke and a grant of the same ID, the expiry would end the
+    /// new lease.
     mutating func takeExpired(at now: MonotonicTime, maxCount: Int) -> [Int64] {
         var due: [Int64] = []
         // Any number of renewed leases may come first.

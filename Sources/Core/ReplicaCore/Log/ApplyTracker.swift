@@ -8,10 +8,10 @@ import Replication
 /// Entries reach the apply thread once and in order, and only from the event loop, when they are committed.
 /// Entries that are no longer in memory first return to the loop from the log file, one chunk at a time.
 ///
-/// Nothing is dispatched while a chunk is being read, because it would overtake the chunk. Nothing is dispatched while the apply
-/// thread has a backlog either. While flushes are stalled, applied changes stay in memory, so only a bounded amount
-/// is dispatched and the rest waits in the log. A single voter is exempt: no other member can serve its clients, and the apply
-/// thread has a bound of its own.
+/// Nothing is dispatched while a chunk is being read, because it would overtake the chunk. Nothing is dispatched while
+/// the apply thread has a backlog either. While flushes are stalled, applied changes stay in memory, so only a bounded
+/// amount is dispatched and the rest waits in the log. A single voter is exempt: no other member can serve its clients,
+/// and the apply thread has a bound of its own.
 struct ApplyTracker {
     /// The work that is deferred until the log thread reports a persist request as durable.
     struct AfterPersist {
@@ -96,7 +96,9 @@ struct ApplyTracker {
 
     /// Returns true if the entries that were read must be dispatched, and false if a snapshot has superseded them.
     mutating func completeRead(_ entries: [LogEntry]) -> Bool {
-        guard case .reading = chunk, entries.first?.index == dispatched.next, let last = entries.last else { return false }
+        guard case .reading = chunk, entries.first?.index == dispatched.next, let last = entries.last else {
+            return false
+        }
         chunk = .applying(upTo: last.index)
         return true
     }

@@ -4,8 +4,8 @@ import Replication
 
 /// Carries new entries to the log thread, and committed ones to the apply thread. `ApplyTracker` holds the rules.
 ///
-/// An entry is applied, and its client answered, once a quorum has synced it. The local log may get it later, so the changes stay
-/// in the write buffers until then. See "Applying ahead of the disk" in docs/architecture/raft.md.
+/// An entry is applied, and its client answered, once a quorum has synced it. The local log may get it later, so the
+/// changes stay in the write buffers until then. See "Applying ahead of the disk" in docs/architecture/raft.md.
 final class CommitPipeline: ReplicaComponent {
     let context: ReplicaContext
     private var tracker: ApplyTracker
@@ -13,9 +13,9 @@ final class CommitPipeline: ReplicaComponent {
     private var lastCommitNanoseconds: Int64 = 0
     /// `RaftNode.durablyCommitted`, as the threads know it.
     private var flushLimit: Index = 0
-    /// The entries that wait for the local log, in ascending order. A membership entry acts outside the write buffers: it can end
-    /// the process, or change the format of the files. The first entry of a term makes responses carry that term, while the new
-    /// leader sends no further entries until it is acknowledged.
+    /// The entries that wait for the local log, in ascending order. A membership entry acts outside the write buffers:
+    /// it can end the process, or change the format of the files. The first entry of a term makes responses carry that
+    /// term, while the new leader sends no further entries until it is acknowledged.
     private var barriers: [Index] = []
     /// The term of the last entry that went to the log thread.
     private var lastTerm: Term = 0

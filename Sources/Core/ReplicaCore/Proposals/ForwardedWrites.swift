@@ -21,14 +21,19 @@ final class ForwardedWrites: ReplicaComponent {
         let allowed = rejected.isEmpty ? payloads : payloads.filter { !policy.rejectsForwarded($0, in: state) }
         let wasNew = raft.machine.isNewForward(number, from: member, term: term)
         raft.step(
-            .received(.forward(from: member, to: leader, term: term, number: number, payloads: correctingTimestamps(allowed))))
-        // Only the copy that Raft accepts decides. An earlier one may be in the log, and a later one may meet another policy.
+            .received(
+                .forward(from: member, to: leader, term: term, number: number, payloads: correctingTimestamps(allowed)))
+        )
+        // Only the copy that Raft accepts decides. An earlier one may be in the log, and a later one may meet another
+        // policy.
         guard wasNew, !raft.machine.isNewForward(number, from: member, term: term) else { return }
-        for payload in rejected { network.send(.denied(from: context.id, to: member, term: term, request: payload.request)) }
+        for payload in rejected {
+            network.send(.denied(from: context.id, to: member, term: term, request: payload.request))
+        }
     }
 
-    /// A follower stamps proposals with a clock that follows the leader's. One that has just started and has not received the
-    /// leader's time may be an hour off, as may a proposal from before a step.
+    /// A follower stamps proposals with a clock that follows the leader's. One that has just started and has not
+    /// received the leader's time may be an hour off, as may a proposal from before a step.
     private func correctingTimestamps(_ payloads: [EntryPayload]) -> [EntryPayload] {
         guard raft.isLeading else { return payloads }
         let now = clock.now
@@ -41,7 +46,9 @@ final class ForwardedWrites: ReplicaComponent {
             return age.overflow || age.partialValue.magnitude > maxAge.magnitude
         }
         guard payloads.contains(where: isImplausible) else { return payloads }
-        return payloads.map { isImplausible($0) ? CommandCodec.stamped($0, at: now, ttlClockOffset: clock.ttlClockOffset) : $0 }
+        return payloads.map {
+            isImplausible($0) ? CommandCodec.stamped($0, at: now, ttlClockOffset: clock.ttlClockOffset) : $0
+        }
     }
 
     /// On the follower, completes a request that the leader has denied.

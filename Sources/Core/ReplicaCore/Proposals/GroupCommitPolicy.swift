@@ -2,10 +2,10 @@ import Codec
 
 /// Adaptive group commit: delays a batch of proposals briefly when more are expected.
 ///
-/// Clients that receive their responses together send their next requests together, but not within one event-loop tick. If the
-/// first request were proposed at once, the others would queue behind its commit, and every member would pay for several small
-/// commits. A batch therefore waits for as many proposals as were pending last time: first until the batches in flight complete,
-/// then for no longer than that round took.
+/// Clients that receive their responses together send their next requests together, but not within one event-loop tick.
+/// If the first request were proposed at once, the others would queue behind its commit, and every member would pay for
+/// several small commits. A batch therefore waits for as many proposals as were pending last time: first until the
+/// batches in flight complete, then for no longer than that round took.
 ///
 /// Waiting gains nothing when clients write independently of their responses. The policy then backs off exponentially.
 struct GroupCommitPolicy {
@@ -24,8 +24,8 @@ struct GroupCommitPolicy {
     static let maxDelayNanoseconds: Int64 = 5_000_000
     /// Fewer proposals than this overlap only by coincidence.
     private static let minExpected = 4
-    /// At this count or size, the commit round is the smallest part of a batch's cost. A single voter has short rounds and a
-    /// lower limit: it does better to write one batch while it serves the clients of another.
+    /// At this count or size, the commit round is the smallest part of a batch's cost. A single voter has short rounds
+    /// and a lower limit: it does better to write one batch while it serves the clients of another.
     private static let fullBatch = (count: 128, countAlone: 24, bytes: 256 << 10)
     private static let maxBackoffExponent = 10
 
@@ -49,7 +49,8 @@ struct GroupCommitPolicy {
             return nil
         }
         let since = delayedSince ?? now
-        let deadline = completedAt.map { $0 + min($0 - proposedAt, Self.maxDelayNanoseconds) } ?? since + Self.maxDelayNanoseconds
+        let deadline =
+            completedAt.map { $0 + min($0 - proposedAt, Self.maxDelayNanoseconds) } ?? since + Self.maxDelayNanoseconds
         guard now < deadline else {
             if isDelaying {
                 batchesToSkip = 1 << backoffExponent

@@ -3,8 +3,8 @@ import V2Store
 
 /// Removes expired v2 keys, on the leader.
 ///
-/// Keys expire in slices of one entry each, because many keys with the same expiration would otherwise block other requests for
-/// seconds. The apply thread computes where a slice ends, and the entry expires everything up to there.
+/// Keys expire in slices of one entry each, because many keys with the same expiration would otherwise block other
+/// requests for seconds. The apply thread computes where a slice ends, and the entry expires everything up to there.
 final class KeyExpiry: ReplicaComponent {
     let context: ReplicaContext
     private let proposals: Proposals
@@ -19,8 +19,8 @@ final class KeyExpiry: ReplicaComponent {
         self.earliest = earliest
     }
 
-    /// Starts a slice if a key has expired. A new leader first applies its opening entry, and thereby learns how far the previous
-    /// leader's clock had advanced.
+    /// Starts a slice if a key has expired. A new leader first applies its opening entry, and thereby learns how far
+    /// the previous leader's clock had advanced.
     func expire() {
         guard raft.isEstablishedLeader, disk.canExpire else { return }
         let now = clock.ttlNow
@@ -30,7 +30,9 @@ final class KeyExpiry: ReplicaComponent {
     }
 
     func proposeSlice(upTo time: Int64) {
-        guard raft.isEstablishedLeader, disk.canExpire, !disk.isStopping, time <= clock.ttlNow else { return endSlice() }
+        guard raft.isEstablishedLeader, disk.canExpire, !disk.isStopping, time <= clock.ttlNow else {
+            return endSlice()
+        }
         var command = Command(.expire, .root)
         command.ttlClockOffset = clock.ttlClockOffset
         command.expiration = time

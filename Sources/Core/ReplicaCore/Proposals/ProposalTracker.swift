@@ -3,8 +3,8 @@ import MVCC
 
 /// Tracks the pending proposals of this member and batches them for group commit.
 ///
-/// Admission is bounded by count and by bytes. An admitted proposal waits until its batch is due. It completes exactly once, with
-/// its result or with an error, unless its client withdraws it.
+/// Admission is bounded by count and by bytes. An admitted proposal waits until its batch is due. It completes exactly
+/// once, with its result or with an error, unless its client withdraws it.
 struct ProposalTracker {
     /// A write that a client of this member is waiting for.
     struct Pending {
@@ -75,7 +75,8 @@ struct ProposalTracker {
     }
 
     func checkInvariants() throws(BrokenInvariant) {
-        try require(0 <= adminCount && adminCount <= waitList.count && adminBytes <= bytes, "admin proposals are pending")
+        try require(
+            0 <= adminCount && adminCount <= waitList.count && adminBytes <= bytes, "admin proposals are pending")
         try require(batch.isEmpty || isScheduled || isDelaying, "a batch has a task or a timer that proposes it")
         guard waitList.count + batch.count <= BrokenInvariant.maxCheckedCount else { return }
         try require(bytes == waitList.all.reduce(0) { $0 + $1.bytes }, "exactly the pending proposals take capacity")
@@ -98,7 +99,7 @@ struct ProposalTracker {
         if case .admin = completion {
             adminCount = adminCount + 1
             adminBytes = adminBytes + size
-         }
+        }
         waitList.add(
             payload.request, deadline: start + timeout,
             Pending(request: payload.request, start: start, bytes: size, completion: completion, batchTime: batchTime))
@@ -108,8 +109,8 @@ struct ProposalTracker {
 
     /// Adds a proposal to the current batch and returns when to propose it.
     ///
-    /// The requests of one event-loop tick share a batch, because each batch costs every member a commit and a wake-up of all its
-    /// threads.
+    /// The requests of one event-loop tick share a batch, because each batch costs every member a commit and a wake-up
+    /// of all its threads.
     mutating func addToBatch(_ payload: EntryPayload) -> Schedule {
         batch.append(payload)
         batchBytes += payload.size
@@ -234,7 +235,8 @@ struct ProposalTracker {
 
     enum Withdrawn { case notPending, notYetProposed, proposed }
 
-    /// Removes a proposal whose client has disconnected, without completing it. If it is still in the batch, it is not proposed.
+    /// Removes a proposal whose client has disconnected, without completing it. If it is still in the batch, it is not
+    /// proposed.
     mutating func withdraw(_ request: UInt64) -> Withdrawn {
         guard remove(request) != nil else { return .notPending }
         guard let index = batch.lastIndex(where: { $0.request == request }) else { return .proposed }
@@ -258,6 +260,6 @@ struct ProposalTracker {
         if case .admin = pending.completion {
             adminCount = adminCount - 1
             adminBytes = adminBytes - pending.bytes
-         }
+        }
     }
 }

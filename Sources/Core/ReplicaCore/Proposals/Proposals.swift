@@ -13,8 +13,8 @@ package final class Proposals: ReplicaComponent {
     let context: ReplicaContext
     private let pipeline: CommitPipeline
     private var tracker: ProposalTracker
-    /// In the order of arrival, not by caller: the deletion that undoes a cancelled Lock call must not overtake, or be overtaken.
-    /// The memory budget or a `RequestWindow` bounds it.
+    /// In the order of arrival, not by caller: the deletion that undoes a cancelled Lock call must not overtake, or be
+    /// overtaken. The memory budget or a `RequestWindow` bounds it.
     private var queued = WaitList<QueuedWrite>()
     /// The number of queued writes for each `EntryPayload.path`.
     private var queuedPaths: [[UInt8]: Int] = [:]
@@ -30,7 +30,8 @@ package final class Proposals: ReplicaComponent {
         self.context = context
         self.pipeline = pipeline
         tracker = ProposalTracker(
-            maxPending: context.configuration.maxPendingProposals, maxBytes: context.configuration.maxPendingProposalBytes,
+            maxPending: context.configuration.maxPendingProposals,
+            maxBytes: context.configuration.maxPendingProposalBytes,
             lastRequest: context.firstNumber)
     }
 
@@ -43,7 +44,8 @@ package final class Proposals: ReplicaComponent {
         try tracker.checkInvariants()
         guard queued.count <= BrokenInvariant.maxCheckedCount else { return }
         try require(
-            queued.all.allSatisfy { queuedPaths[$0.payload.path] != nil }, "no deletion can pass a queued write of its key")
+            queued.all.allSatisfy { queuedPaths[$0.payload.path] != nil },
+            "no deletion can pass a queued write of its key")
     }
 
     // MARK: Admission
@@ -52,7 +54,8 @@ package final class Proposals: ReplicaComponent {
 
     /// Withdrawn and timed-out proposals count too, until the log thread has written them.
     private func hasCapacity(for payload: EntryPayload) -> Bool {
-        tracker.hasCapacity(for: payload.size) && pipeline.bytesUnwritten <= context.configuration.maxPendingProposalBytes
+        tracker.hasCapacity(for: payload.size)
+            && pipeline.bytesUnwritten <= context.configuration.maxPendingProposalBytes
     }
 
     /// Proposes an accepted write, now or when there is capacity.
@@ -83,7 +86,8 @@ package final class Proposals: ReplicaComponent {
     private func failDequeued(_ write: QueuedWrite, _ reason: Unavailable) {
         releasePath(of: write)
         metrics.counters.proposalsFailed += 1
-        work.add(ProposalTracker.failure(of: write.completion, reason, RequestTiming(submitted: write.start, proposed: nil)))
+        work.add(
+            ProposalTracker.failure(of: write.completion, reason, RequestTiming(submitted: write.start, proposed: nil)))
     }
 
     /// The reason to reject a change of the membership, of users or of roles, if any.
@@ -143,8 +147,8 @@ package final class Proposals: ReplicaComponent {
 
     // MARK: Completion
 
-    /// Counts the entries that were slow to apply, and logs those for which no client waits here. The client API logs the others,
-    /// with their request. Call it before `handleApplied`.
+    /// Counts the entries that were slow to apply, and logs those for which no client waits here. The client API logs
+    /// the others, with their request. Call it before `handleApplied`.
     func reportSlowEntries(of batch: AppliedBatch) {
         let limit = context.configuration.slowApplyNanoseconds
         guard batch.nanoseconds > limit else { return }
@@ -155,7 +159,8 @@ package final class Proposals: ReplicaComponent {
             guard !isAwaited, slowLines.take(at: timers.monotonic) else { continue }
             logEvent(
                 .slowApply(
-                    batch.index(ofResult: position), operation: kind.name, nanoseconds: result.nanoseconds, expected: limit))
+                    batch.index(ofResult: position), operation: kind.name, nanoseconds: result.nanoseconds,
+                    expected: limit))
         }
     }
 

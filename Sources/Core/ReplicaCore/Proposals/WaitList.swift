@@ -1,8 +1,8 @@
 import Codec
 import DequeModule
 
-/// A set of pending requests with deadlines, each of which is removed exactly once. `Waiter` is the caller's state for a
-/// request.
+/// A set of pending requests with deadlines, each of which is removed exactly once. `Waiter` is the caller's state for
+/// a request.
 struct WaitList<Waiter> {
     private struct Deadline {
         let request: UInt64
@@ -42,7 +42,9 @@ struct WaitList<Waiter> {
     mutating func removeExpired(at now: MonotonicTime) -> [Waiter] {
         var expired: [Waiter] = []
         // Also drop completed requests, so that the queue does not grow with the traffic.
-        while expired.count < WorkSlice.count, let first = deadlines.first, first.time <= now || waiters[first.request] == nil {
+        while expired.count < WorkSlice.count, let first = deadlines.first,
+            first.time <= now || waiters[first.request] == nil
+        {
             if let waiter = waiters.removeValue(forKey: first.request) { expired.append(waiter) }
             deadlines.removeFirst()
         }

@@ -16,7 +16,9 @@ package final class Writes: ReplicaComponent {
         self.leases = leases
     }
 
-    package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken {
+    package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void)
+        -> RequestToken
+    {
         let size = command.value.count + command.path.bytes.count
         if let reason = disk.writeRejection() {
             if reason != .stopped { metrics.counters.proposalsFailed += 1 }

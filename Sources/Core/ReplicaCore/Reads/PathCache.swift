@@ -1,7 +1,8 @@
 import V2Store
 
-/// A size-bounded cache with two generations. When the young generation is full it becomes the old one, and the previous old one
-/// is evicted. This is cheaper than evicting single entries, and a hit in the young generation needs no bookkeeping.
+/// A size-bounded cache with two generations. When the young generation is full it becomes the old one, and the
+/// previous old one is evicted. This is cheaper than evicting single entries, and a hit in the young generation needs
+/// no bookkeeping.
 struct PathCache<Value: Sendable> {
     typealias Generation = [TreePath: (value: Value, bytes: Int)]
 
@@ -23,10 +24,10 @@ struct PathCache<Value: Sendable> {
         return entry.value
     }
 
-    /// - Parameter bytes: The approximate size of the value and its path. A value larger than a quarter of the cache is not
-    ///   stored.
-    /// - Returns: The evicted generation, if any. Freeing thousands of values takes milliseconds, so release it off the event
-    ///   loop.
+    /// - Parameter bytes: The approximate size of the value and its path. A value larger than a quarter of the cache is
+    ///   not stored.
+    /// - Returns: The evicted generation, if any. Freeing thousands of values takes milliseconds, so release it off the
+    ///   event loop.
     mutating func insert(_ value: Value, at path: TreePath, bytes: Int) -> Generation? {
         guard bytes < maxBytes / 2 else {
             remove(path)

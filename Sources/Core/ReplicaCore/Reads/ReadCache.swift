@@ -3,8 +3,8 @@ import V2Store
 
 /// The event loops' cache of the v2 tree: recently read files, and encoded directory listings. Bounded by bytes.
 ///
-/// The cache is consistent with the index of the last event that the replica has seen, because each event updates or invalidates the
-/// affected entries before any read can see them.
+/// The cache is consistent with the index of the last event that the replica has seen, because each event updates or
+/// invalidates the affected entries before any read can see them.
 package struct ReadCache {
     /// The encoded responses to a non-recursive and a recursive listing.
     private struct Listings {
@@ -41,7 +41,9 @@ package struct ReadCache {
     }
 
     mutating func insert(_ file: TreeNode, at path: TreePath) {
-        if let old = files.insert(file, at: path, bytes: 160 + path.bytes.count + file.value.count) { evicted.append(old) }
+        if let old = files.insert(file, at: path, bytes: 160 + path.bytes.count + file.value.count) {
+            evicted.append(old)
+        }
     }
 
     mutating func insert(_ body: any EncodedBytes, path: TreePath, recursive: Bool) {

@@ -3,7 +3,8 @@ import MVCC
 import Raft
 import V2Store
 
-/// The pending v2 reads, the other requests that wait for ReadIndex, and the v2 read cache. v3 reads need only its `view`.
+/// The pending v2 reads, the other requests that wait for ReadIndex, and the v2 read cache. v3 reads need only its
+/// `view`.
 ///
 ///     serializable    served from the cache, otherwise through the apply thread
 ///     linearizable    waits for ReadIndex (`enqueue` → `release`), then proceeds like a serializable read
@@ -63,9 +64,10 @@ package final class Reads: ReplicaComponent {
 
     /// Whether a linearizable read needs no ReadIndex round, because every acknowledged write was applied here first.
     ///
-    /// A single voter that has just become the leader may hold entries that are committed, and were even acknowledged by the
-    /// previous leader, but are not yet known to be. Until its opening entry is applied it uses ReadIndex, which waits for that
-    /// entry. A learner may apply and acknowledge a write before the leader does, and so may a member that has just been removed.
+    /// A single voter that has just become the leader may hold entries that are committed, and were even acknowledged
+    /// by the previous leader, but are not yet known to be. Until its opening entry is applied it uses ReadIndex, which
+    /// waits for that entry. A learner may apply and acknowledge a write before the leader does, and so may a member
+    /// that has just been removed.
     private var isAlone: Bool {
         !raft.hasPeers && (raft.isEstablishedLeader || raft.isCurrentWithoutDisk) && !hasAppliedPeers
             && raft.applied.index >= lastSharedIndex
@@ -130,7 +132,8 @@ package final class Reads: ReplicaComponent {
         return timing
     }
 
-    private func dispatch(_ request: V2Read, _ completion: @escaping (ReadResult) -> Void, after waiter: Waiter? = nil) {
+    private func dispatch(_ request: V2Read, _ completion: @escaping (ReadResult) -> Void, after waiter: Waiter? = nil)
+    {
         let operation = stateQueue.read(request)
         runningV2[request.number] = RunningV2Read(
             path: request.path, operation: operation, completion: completion, timing: dispatchTiming(after: waiter))
@@ -140,7 +143,8 @@ package final class Reads: ReplicaComponent {
         metrics.count(result)
         guard let read = runningV2.removeValue(forKey: number) else { return }
         if read.completion == nil { withdrawn.remove(read.path) }
-        // A result from the scan thread can have another index than the cache, and the file may have changed in between.
+        // A result from the scan thread can have another index than the cache, and the file may have changed in
+        // between.
         if result.index == keysIndex, case .found(.file(let node)) = result.outcome {
             v2Cache.withValue { $0.insert(node, at: read.path) }
         }
@@ -161,8 +165,8 @@ package final class Reads: ReplicaComponent {
     /// Runs `action` within the update in which a ReadIndex round succeeds, or never.
     func afterReadIndex(_ action: @escaping () -> Void) { _ = requestReadIndex(newNumber(), .action(action)) }
 
-    /// Completes when a quorum has confirmed that this member is still the leader and `index` is committed. It does not wait for
-    /// apply.
+    /// Completes when a quorum has confirmed that this member is still the leader and `index` is committed. It does not
+    /// wait for apply.
     func confirmLeadership(committed index: Index, completion: @escaping (Unavailable?) -> Void) {
         if raft.isSingleVoter, raft.isLeading, index <= raft.committed { return completion(nil) }
         let number = newNumber()
@@ -178,7 +182,9 @@ package final class Reads: ReplicaComponent {
         if waiters.count <= WorkSlice.count {
             work.perform { raft.step(.readRequested(number)) }
         } else {
-            if group.isEmpty { timers.schedule(after: WorkSlice.pause) { [weak self] in self?.requestReadIndexForGroup() } }
+            if group.isEmpty {
+                timers.schedule(after: WorkSlice.pause) { [weak self] in self?.requestReadIndexForGroup() }
+            }
             group.append(number)
         }
         return .read(number)
@@ -195,7 +201,8 @@ package final class Reads: ReplicaComponent {
     private func enqueue(_ number: UInt64, _ continuation: Continuation) {
         let now = timers.monotonic
         waiters.add(
-            number, deadline: now + context.requestTimeout, Waiter(number: number, start: now, continuation: continuation))
+            number, deadline: now + context.requestTimeout,
+            Waiter(number: number, start: now, continuation: continuation))
     }
 
     /// Resumes a request whose read index has been applied.
@@ -218,7 +225,8 @@ package final class Reads: ReplicaComponent {
 
     private func fail(_ waiter: Waiter, _ reason: Unavailable) {
         switch waiter.continuation {
-        case .v2(_, let completion): work.add(.read(Reply(completion, ReadResult(.unavailable(reason), index: 0), waiter.timing)))
+        case .v2(_, let completion):
+            work.add(.read(Reply(completion, ReadResult(.unavailable(reason), index: 0), waiter.timing)))
         case .barrier(let completion): work.add(.barrier(Reply(completion, reason, waiter.timing)))
         case .action: break
         }
@@ -268,7 +276,8 @@ package final class Reads: ReplicaComponent {
         v2Cache.withValue { $0.apply(batch) }
     }
 
-    /// Frees what the cache has evicted on another thread. That lowered the p99 of PUTs at 64 connections from 12 ms to 8.
+    /// Frees what the cache has evicted on another thread. That lowered the p99 of PUTs at 64 connections from 12 ms to
+    /// 8.
     func freeEvicted() { if let evicted = v2Cache.withValue({ $0.takeEvicted() }) { stateQueue.free(evicted) } }
 
     func handleInstalled(_ state: AppliedState) {
@@ -281,7 +290,8 @@ package final class Reads: ReplicaComponent {
     }
 }
 
-/// The memory of v2 reads or watches whose clients have left. They stay in the apply thread's queue for as long as it is busy.
+/// The memory of v2 reads or watches whose clients have left. They stay in the apply thread's queue for as long as it
+/// is busy.
 struct WithdrawnLookups {
     private var bytes = 0
     private static let overheadBytes = 512
@@ -294,6 +304,7 @@ struct WithdrawnLookups {
 
 extension ReadableRevisions {
     fileprivate init(_ state: AppliedState) {
-        self.init(current: state.revisions.current, compacted: state.revisions.compacted, skipped: state.skippedRevisions)
+        self.init(
+            current: state.revisions.current, compacted: state.revisions.compacted, skipped: state.skippedRevisions)
     }
 }

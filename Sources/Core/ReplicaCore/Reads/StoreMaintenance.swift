@@ -6,7 +6,8 @@ package final class StoreMaintenance: ReplicaComponent {
 
     /// Space is normally reclaimed when the member is idle. This reclaims it now, concurrently with other requests.
     ///
-    /// - Parameter awaitsCompaction: True for a physical compaction; false for a defragmentation, which also erases deleted rows.
+    /// - Parameter awaitsCompaction: True for a physical compaction; false for a defragmentation, which also erases
+    ///   deleted rows.
     package func reclaimSpace(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) {
         guard !disk.isStopping else { return completion(.stopped) }
         stateQueue.vacuum(awaitsCompaction: awaitsCompaction, completion: completion)

@@ -13,12 +13,14 @@ package struct ReadView: Sendable {
 
 /// The surroundings of `V3Reads`.
 package protocol V3ReadHost: AnyObject {
-    /// At least as new as the replica was when the current request was sent, or when it completed the current `waitForReadIndex`.
+    /// At least as new as the replica was when the current request was sent, or when it completed the current
+    /// `waitForReadIndex`.
     var readView: ReadView { get }
     /// See `Reads.waitForReadIndex`.
     func waitForReadIndex(completion: @escaping (Unavailable?) -> Void) -> RequestToken
     func withdraw(_ token: RequestToken)
-    /// Runs the next step of a cursor that has begun, on any thread. Its result goes to `V3Reads.complete`, but not within this call.
+    /// Runs the next step of a cursor that has begun, on any thread. Its result goes to `V3Reads.complete`, but not
+    /// within this call.
     func startStep(of cursor: ReadCursor, number: UInt64, isFirst: Bool)
     /// Reports that the result of a step is no longer needed.
     func withdrawStep(_ number: UInt64)
@@ -26,8 +28,8 @@ package protocol V3ReadHost: AnyObject {
 
 /// The pending v3 reads of one event loop, which need not be the replica's. See docs/architecture/reads.md.
 ///
-/// A read takes its revision from the `ReadView`, and goes straight to a thread that reads. It involves the replica only for ReadIndex,
-/// which the reads of one tick share. Confined to its loop.
+/// A read takes its revision from the `ReadView`, and goes straight to a thread that reads. It involves the replica
+/// only for ReadIndex, which the reads of one tick share. Confined to its loop.
 package final class V3Reads {
     private struct Read {
         let cursor: ReadCursor
@@ -48,7 +50,8 @@ package final class V3Reads {
     private unowned let host: any V3ReadHost
     private let timers: any ReplicaTimers
     private var reads: [UInt64: Read] = [:]
-    /// The group that has not asked for its index yet. A read may join no other, because its index must be from after its start.
+    /// The group that has not asked for its index yet. A read may join no other, because its index must be from after
+    /// its start.
     private var openGroup: Group?
     private var lastNumber: UInt64 = 0
     private var timing: RequestTiming?
@@ -64,7 +67,8 @@ package final class V3Reads {
     /// The timing of the read whose completion handler is running. Only the first call returns it.
     package func takeTiming() -> RequestTiming? { timing.take() }
 
-    /// Runs the next step of `cursor`. Unless `isSerializable` is set, it sees every write that was acknowledged before the call.
+    /// Runs the next step of `cursor`. Unless `isSerializable` is set, it sees every write that was acknowledged before
+    /// the call.
     package func read(
         _ cursor: ReadCursor, isSerializable: Bool, completion: @escaping (MVCCResult<ReadPage>) -> Void
     ) -> RequestToken {
@@ -77,12 +81,14 @@ package final class V3Reads {
         let number = lastNumber
         let now = timers.monotonic
         if isSerializable || view.isLinearizable {
-            reads[number] = Read(cursor: cursor, completion: completion, timing: RequestTiming(submitted: now, dispatched: now))
+            reads[number] = Read(
+                cursor: cursor, completion: completion, timing: RequestTiming(submitted: now, dispatched: now))
             startStep(of: cursor, number, in: view)
         } else {
             let group = joinGroup(number)
             reads[number] = Read(
-                cursor: cursor, completion: completion, timing: RequestTiming(submitted: now, proposed: now), group: group)
+                cursor: cursor, completion: completion, timing: RequestTiming(submitted: now, proposed: now),
+                group: group)
         }
         return .v3Read(number)
     }
@@ -182,7 +188,8 @@ package final class V3Reads {
                 var sum = sum ?? KeyValueHash(revision: cursor.oldestRevision)
                 for case .range(let keys, _) in page.pieces { for state in keys.keyValues { sum.add(state) } }
                 next = sum
-                return page.isLast ? MVCCHash(hash: sum.value, compacted: compacted, revision: cursor.oldestRevision) : nil
+                return page.isLast
+                    ? MVCCHash(hash: sum.value, compacted: compacted, revision: cursor.oldestRevision) : nil
             }
             if let result { completion(result) } else { hashNextPage(cursor, onto: next, completion) }
         }

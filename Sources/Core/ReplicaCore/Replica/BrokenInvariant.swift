@@ -1,4 +1,5 @@
-/// A bug that `Replica.brokenInvariant` has found. It is an error rather than an assertion, so that the optimized simulator sees it.
+/// A bug that `Replica.brokenInvariant` has found. It is an error rather than an assertion, so that the optimized
+/// simulator sees it.
 struct BrokenInvariant: Error {
     /// The statement that does not hold.
     let invariant: StaticString

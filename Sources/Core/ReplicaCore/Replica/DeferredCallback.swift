@@ -2,7 +2,8 @@ import MVCC
 
 /// A call to a client or a peer connection that is deferred until the current update of the replica ends.
 ///
-/// The callee may re-enter the replica immediately, for example by closing a channel, cancelling a watch or proposing a write.
+/// The callee may re-enter the replica immediately, for example by closing a channel, cancelling a watch or proposing a
+/// write.
 enum DeferredCallback {
     case proposal(Reply<ProposalResult>)
     case read(Reply<ReadResult>)
@@ -13,8 +14,8 @@ enum DeferredCallback {
     case other(() -> Void)
 }
 
-/// A result and its completion handler. Not a tuple, because copying a tuple makes the runtime look up its type metadata each
-/// time.
+/// A result and its completion handler. Not a tuple, because copying a tuple makes the runtime look up its type
+/// metadata each time.
 struct Reply<Result> {
     private let completion: (Result) -> Void
     private let result: Result

@@ -7,9 +7,9 @@ import DequeModule
 ///     3. callbacks          notify clients; a client that calls back starts a nested update, whose callbacks are queued last
 ///     4. flush              sends messages to peers
 ///
-/// No sink, completion handler or channel is called while the machine or a component is being mutated. A write can close a
-/// channel, and the close is reported synchronously; handling it during a mutation would violate exclusive access and crash the
-/// process.
+/// No sink, completion handler or channel is called while the machine or a component is being mutated. A write can
+/// close a channel, and the close is reported synchronously; handling it during a mutation would violate exclusive
+/// access and crash the process.
 final class DeferredWork {
     /// The callbacks to clients, in order.
     var callbacks: [DeferredCallback] = []
@@ -29,7 +29,7 @@ final class DeferredWork {
     init(network: any PeerNetwork, timers: any ReplicaTimers) {
         self.network = network
         self.timers = timers
-     }
+    }
 
     /// Calls `body` for each element in later updates, one `WorkSlice` at a time.
     func inSlices<Element>(_ elements: some Sequence<Element>, _ body: @escaping (Element) -> Void) {
@@ -48,7 +48,9 @@ final class DeferredWork {
     }
 
     private func scheduleSlice() {
-        timers.schedule(after: WorkSlice.pause) { [weak self] in self?.perform { self?.runSlice(count: WorkSlice.count) } }
+        timers.schedule(after: WorkSlice.pause) { [weak self] in
+            self?.perform { self?.runSlice(count: WorkSlice.count) }
+        }
     }
 
     /// Runs `body` as an update, or as part of the update in progress.

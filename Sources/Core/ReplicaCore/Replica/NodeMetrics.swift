@@ -21,7 +21,8 @@ final class NodeMetrics {
             case .mvcc(.success(let outcome), let events, _):
                 count(outcome)
                 for position in events.indices where !events[position].isDeletion {
-                    counters.mvcc.putBytes &+= UInt64(events[position].state.key.count + events[position].state.value.count)
+                    counters.mvcc.putBytes &+= UInt64(
+                        events[position].state.key.count + events[position].state.value.count)
                 }
             default: break
             }
@@ -46,8 +47,8 @@ final class NodeMetrics {
         snapshots[member, default: PeerRecord.Snapshots()].receiving = 1
     }
 
-    /// Records that an incoming snapshot was verified, did not match its header or was incomplete. A snapshot that was never
-    /// admitted is not counted.
+    /// Records that an incoming snapshot was verified, did not match its header or was incomplete. A snapshot that was
+    /// never admitted is not counted.
     func recordSnapshotReceived(from member: MemberID, at now: MonotonicTime, succeeded: Bool) {
         guard let start = receiveStarts.removeValue(forKey: member) else { return }
         var peerMetrics = snapshots[member] ?? PeerRecord.Snapshots()
@@ -80,8 +81,8 @@ final class NodeMetrics {
         }
     }
 
-    /// Counts a v2 write. As in etcd, every member counts the writes that it applies, regardless of which member received the
-    /// request.
+    /// Counts a v2 write. As in etcd, every member counts the writes that it applies, regardless of which member
+    /// received the request.
     private func count(_ operation: Command.Operation, _ outcome: AppliedOutcome) {
         let counter: WritableKeyPath<StoreStatistics, StoreStatistics.Pair>
         switch operation {

@@ -57,18 +57,19 @@ package final class RaftNode {
     package var isLeading: Bool { machine.core.role == .leader }
     var hasOtherLeader: Bool { leader != .none && leader != id }
 
-    /// Whether this member is the leader and has applied its term's opening entry, and therefore all previously acknowledged
-    /// writes.
+    /// Whether this member is the leader and has applied its term's opening entry, and therefore all previously
+    /// acknowledged writes.
     var isEstablishedLeader: Bool { isLeading && (machine.noOpIndex.map { applied.index >= $0 } ?? false) }
 
-    /// Whether this member has no peers, cannot write its log, and has applied all of it. It needs no election to serve reads.
+    /// Whether this member has no peers, cannot write its log, and has applied all of it. It needs no election to serve
+    /// reads.
     var isCurrentWithoutDisk: Bool { disk.space == .full && !hasPeers && applied.index >= machine.core.durable }
 
     /// See `ReplicaMachine.setQuotaRoom`.
     func setQuotaRoom(bytes: Int) { machine.setQuotaRoom(bytes: bytes) }
 
-    /// Passes one event to the machine and executes its effects. Events that result from them are queued, so that persist
-    /// requests stay in order.
+    /// Passes one event to the machine and executes its effects. Events that result from them are queued, so that
+    /// persist requests stay in order.
     func step(_ event: ReplicaEvent) {
         guard !isStepping else { return events.append(event) }
         isStepping = true
@@ -103,7 +104,8 @@ package final class RaftNode {
     func timeoutReason(since start: MonotonicTime, at now: MonotonicTime, connections: [MemberID: Int64]) -> Unavailable
     {
         leaderTracker.timeoutReason(
-            since: start, at: now, localID: id, election: electionTimeout, configuration: configuration, connections: connections)
+            since: start, at: now, localID: id, election: electionTimeout, configuration: configuration,
+            connections: connections)
     }
 
     /// Returns the lines for the server log.
@@ -114,8 +116,8 @@ package final class RaftNode {
 
     // MARK: The timer
 
-    /// Schedules one timer for the machine's next deadline. If the deadline moves later, as the election deadline does with each
-    /// heartbeat, the timer is not rescheduled: it fires, finds nothing due and is scheduled again.
+    /// Schedules one timer for the machine's next deadline. If the deadline moves later, as the election deadline does
+    /// with each heartbeat, the timer is not rescheduled: it fires, finds nothing due and is scheduled again.
     private func scheduleTimer() {
         guard !disk.isStopping, let due = machine.wakeUp else { return }
         if let timerDue, timerDue <= due { return }

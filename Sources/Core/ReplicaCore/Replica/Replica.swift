@@ -1,11 +1,13 @@
 import Codec
 import Replication
 
-/// One member without its I/O. It creates the components and routes events between them; the state and the decisions are theirs.
+/// One member without its I/O. It creates the components and routes events between them; the state and the decisions
+/// are theirs.
 ///
 /// A write takes this path:
 ///
-/// 1. `Writes` admits it, and `Proposals` adds it to a batch, which goes to the machine at the end of the event-loop tick.
+/// 1. `Writes` admits it, and `Proposals` adds it to a batch, which goes to the machine at the end of the event-loop
+///    tick.
 /// 2. The log thread commits the batch while the peers write it too, and reports back.
 /// 3. `CommitPipeline` passes the entries to the apply thread once a quorum has synced them.
 /// 4. In `handleApplied`, watchers get the events and then the client gets its response.
@@ -59,7 +61,8 @@ package final class Replica: ReplicaComponent {
         maintenance = StoreMaintenance(context)
         startup = Startup(context, membership, proposals, reads)
         let clients = ClientRequests(
-            proposals: proposals, reads: reads, leases: leases, copies: copies, v2Watches: v2Watches, v3Watches: v3Watches)
+            proposals: proposals, reads: reads, leases: leases, copies: copies, v2Watches: v2Watches,
+            v3Watches: v3Watches)
         health = HealthMonitor(context, pipeline, clients, startup, alarms)
         quarantine = Quarantine(context, clients)
         peers = PeerDispatcher(context, membership, forwarded, leases, snapshots, startup, health)
@@ -192,8 +195,8 @@ package final class Replica: ReplicaComponent {
 
     /// Handles the messages of the worker threads.
     package func receive(_ messages: [LoopMessage]) {
-        // Each read completes before the next change is processed, so that a listing cached by `cacheListing` is never older than
-        // the cache.
+        // Each read completes before the next change is processed, so that a listing cached by `cacheListing` is never
+        // older than the cache.
         for message in messages { work.performWithoutFlush { receive(message) } }
         // Sends what they have queued for the peers.
         work.perform {}
@@ -227,7 +230,8 @@ package final class Replica: ReplicaComponent {
         case .fetched(let message, let payloads): if !disk.isStopping { raft.step(.fetched(message, payloads)) }
         case .applied(let batch): handleApplied(batch)
         case .read(let number, let result): reads.complete(number, result)
-        case .changes(let query, let events, let next, let rest): v3Watches.handleRevisions(query, events, next: next, rest: rest)
+        case .changes(let query, let events, let next, let rest):
+            v3Watches.handleRevisions(query, events, next: next, rest: rest)
         case .leaseKeys(let query, let keys): leases.handleKeys(of: query, keys)
         case .tooManyLeaseKeys(let query): leases.failKeys(of: query, .exceedsBudget("too many keys to list"))
         case .watch(let token, let path, let lookup, let index): v2Watches.handleLookup(token, path, lookup, at: index)
@@ -240,7 +244,8 @@ package final class Replica: ReplicaComponent {
         case .logBytesAllowed(let bytes): raft.step(.logBytesAllowed(bytes))
         case .writeStalled(let file, let stall): health.handleWriteStall(of: file, reason: stall)
         case .commitDuration(let nanoseconds, isLog: true): pipeline.recordCommit(nanoseconds: nanoseconds)
-        case .commitDuration(let nanoseconds, isLog: false): metrics.counters.stateCommits.record(nanoseconds: nanoseconds)
+        case .commitDuration(let nanoseconds, isLog: false):
+            metrics.counters.stateCommits.record(nanoseconds: nanoseconds)
         case .installed(let snapshot): handleInstalled(snapshot)
         case .flushed: copies.handleStateFlushed()
         case .digests(let digests): if !disk.isStopping { health.handleDigests(digests) }
@@ -274,15 +279,17 @@ package final class Replica: ReplicaComponent {
         if hasExpired { expiry.expire() }
     }
 
-    /// Continues from a snapshot that has replaced the log and the state. The events in between were never applied individually
-    /// on this member.
+    /// Continues from a snapshot that has replaced the log and the state. The events in between were never applied
+    /// individually on this member.
     private func handleInstalled(_ state: AppliedState) {
         let firstSkipped = reads.keysIndex + 1
         raft.applied = state.position
         expiry.earliest = state.earliestExpiration
         pipeline.recordProgress(applied: state.position.index)
         clockSteps.handleApplied(time: state.newestTime, ttlClockOffset: state.ttlClockOffset)
-        if state.clusterVersion != membership.state.clusterVersion { membership.update(clusterVersion: state.clusterVersion) }
+        if state.clusterVersion != membership.state.clusterVersion {
+            membership.update(clusterVersion: state.clusterVersion)
+        }
         reads.handleInstalled(state)
         snapshots.handleInstalled(state)
         membership.update(state.members)

@@ -9,8 +9,8 @@ final class ReplicaContext {
     /// Nanoseconds.
     let requestTimeout: Int64
     let proposer: Proposer
-    /// Where the numbers of this run's requests start. It is random, so that the leader's late response to an earlier run matches
-    /// none, and leaves room to count.
+    /// Where the numbers of this run's requests start. It is random, so that the leader's late response to an earlier
+    /// run matches none, and leaves room to count.
     let firstNumber: UInt64
     let host: ReplicaHost
     let work: DeferredWork
@@ -29,12 +29,14 @@ final class ReplicaContext {
         firstNumber = host.run >> 1
         let incarnation = UInt64(max(0, host.timers.systemTime) / 1_000_000)
         work = DeferredWork(network: host.network, timers: host.timers)
-        clock = ClusterClock(host.timers, lastTime: stored.state.newestTime, ttlClockOffset: stored.state.ttlClockOffset)
+        clock = ClusterClock(
+            host.timers, lastTime: stored.state.newestTime, ttlClockOffset: stored.state.ttlClockOffset)
         disk = DiskState(isQuarantined: stored.isDiverged)
         let machine = stored.makeMachine(
             configuration, now: host.timers.monotonicMilliseconds, incarnation: incarnation,
             seed: host.run)
-        raft = RaftNode(machine, configuration, timers: host.timers, work: work, clock: clock, disk: disk, metrics: metrics)
+        raft = RaftNode(
+            machine, configuration, timers: host.timers, work: work, clock: clock, disk: disk, metrics: metrics)
     }
 }
 
@@ -50,8 +52,8 @@ struct ClientRequests {
 
 /// A part of a `Replica` that owns one concern, with its state and its logic.
 ///
-/// A `package` method is an entry point, and starts an update (`DeferredWork`) if it needs one. Unless its comment says otherwise,
-/// an internal method that changes state must be called within an update.
+/// A `package` method is an entry point, and starts an update (`DeferredWork`) if it needs one. Unless its comment says
+/// otherwise, an internal method that changes state must be called within an update.
 ///
 /// A component holds strong references only to components that were created before it, so a stopped replica is freed.
 protocol ReplicaComponent: AnyObject {

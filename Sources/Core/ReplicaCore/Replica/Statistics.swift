@@ -58,7 +58,9 @@ package final class Statistics: ReplicaComponent {
         result.pinnedWALBytes = pinnedWALBytes
         let peers = (raft.configuration.voters + raft.configuration.learners).filter { network.isConnected($0) }
         result.clockOffsets = [(context.id.value, clock.systemOffset)]
-        for peer in peers { if let offset = clock.systemOffset(of: peer) { result.clockOffsets.append((peer.value, offset)) } }
+        for peer in peers {
+            if let offset = clock.systemOffset(of: peer) { result.clockOffsets.append((peer.value, offset)) }
+        }
         let watches = clients.v3Watches.counts
         result.mvcc.watchStreams = watches.streams
         result.mvcc.watches = watches.watches
@@ -66,7 +68,9 @@ package final class Statistics: ReplicaComponent {
         return result
     }
 
-    package func snapshots(of peer: MemberID) -> PeerRecord.Snapshots { metrics.snapshots[peer] ?? PeerRecord.Snapshots() }
+    package func snapshots(of peer: MemberID) -> PeerRecord.Snapshots {
+        metrics.snapshots[peer] ?? PeerRecord.Snapshots()
+    }
 
     /// The members whose statistics the leader shows; nil on other members.
     package var followers: Configuration? { raft.isLeading ? raft.configuration : nil }

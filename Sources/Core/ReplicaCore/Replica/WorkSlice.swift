@@ -1,4 +1,5 @@
-/// The share of a long list, such as all leases, that the replica handles before it lets its loop poll the peers' sockets.
+/// The share of a long list, such as all leases, that the replica handles before it lets its loop poll the peers'
+/// sockets.
 enum WorkSlice {
     static let count = 1024
     /// Nanoseconds until the next slice.

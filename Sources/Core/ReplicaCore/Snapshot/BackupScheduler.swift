@@ -3,8 +3,9 @@ import Raft
 
 /// Schedules copies of the state database: snapshots for members and backups for clients.
 ///
-/// Only one copy is prepared at a time, because one that cannot be streamed reads and writes the whole database. Snapshots have
-/// priority, because the log is retained for the members that wait for them. Only one backup is sent at a time:
+/// Only one copy is prepared at a time, because one that cannot be streamed reads and writes the whole database.
+/// Snapshots have priority, because the log is retained for the members that wait for them. Only one backup is sent at
+/// a time:
 ///
 ///     requested → queued → (state database is flushed) → prepared → sent to the client → done
 struct BackupScheduler {
@@ -108,7 +109,8 @@ struct BackupScheduler {
         return Job(purpose: purpose, number: jobCount)
     }
 
-    /// Records that the state database holds all acknowledged writes. Returns the job to run, or nil if it was cancelled.
+    /// Records that the state database holds all acknowledged writes. Returns the job to run, or nil if it was
+    /// cancelled.
     mutating func flushCompleted() -> Job? {
         guard case .flushing(let job, let backup) = phase else { return nil }
         guard !job.cancellation.isCancelled else {
@@ -119,8 +121,8 @@ struct BackupScheduler {
         return job
     }
 
-    /// - Returns: The callback for the client, or nil if no client is waiting. In that case the caller must close a prepared
-    ///   backup.
+    /// - Returns: The callback for the client, or nil if no client is waiting. In that case the caller must close a
+    ///   prepared backup.
     mutating func copyCompleted(_ job: Job, _ result: Result<BackupCopy, Unavailable>) -> DeferredCallback? {
         guard case .copying(let current, let backup) = phase, current.number == job.number else { return nil }
         phase = .idle

@@ -2,10 +2,11 @@ import Codec
 import Primitives
 import Raft
 
-/// Sends snapshots to members that need entries which the log no longer holds, and receives them. `StateCopies` prepares them.
+/// Sends snapshots to members that need entries which the log no longer holds, and receives them. `StateCopies`
+/// prepares them.
 ///
-/// Outgoing: `ReplicaMachine` requests a snapshot, a copy is made and sent, and the outcome is reported to the machine once. The
-/// report of a rejection is delayed until the backoff ends, because the machine retries immediately.
+/// Outgoing: `ReplicaMachine` requests a snapshot, a copy is made and sent, and the outcome is reported to the machine
+/// once. The report of a rejection is delayed until the backoff ends, because the machine retries immediately.
 ///
 /// Incoming: a snapshot is received, verified and offered to the machine, which has it installed or dropped.
 package final class Snapshots: ReplicaComponent {
@@ -19,7 +20,8 @@ package final class Snapshots: ReplicaComponent {
     private var backoffs: [MemberID: Backoff] = [:]
     /// The failures that are not yet reported to the machine, each with its due time.
     private var delayedReports: [MemberID: (position: LogPosition, until: MonotonicTime)] = [:]
-    /// Verified snapshots in arrival order. `PeerLinks` admits one at a time, and the machine decides on each immediately.
+    /// Verified snapshots in arrival order. `PeerLinks` admits one at a time, and the machine decides on each
+    /// immediately.
     private var offers: [SnapshotCopy] = []
     weak var quarantine: Quarantine?
 
@@ -90,7 +92,9 @@ package final class Snapshots: ReplicaComponent {
     /// Called when the reason for which the member rejected a snapshot may have passed.
     func endBackoff(for member: MemberID) {
         backoffs[member] = nil
-        if delayedReports.removeValue(forKey: member) != nil { raft.step(.snapshotSent(member, .origin, succeeded: false)) }
+        if delayedReports.removeValue(forKey: member) != nil {
+            raft.step(.snapshotSent(member, .origin, succeeded: false))
+        }
     }
 
     // MARK: Receiving
@@ -125,7 +129,9 @@ package final class Snapshots: ReplicaComponent {
     /// - Parameters:
     ///   - announced: The file, as its sender has described it.
     ///   - reply: Gets nil, or the reason for rejecting the snapshot.
-    package func receive(_ announced: SnapshotCopy, from member: MemberID, term: Term, reply: @escaping (String?) -> Void) {
+    package func receive(
+        _ announced: SnapshotCopy, from member: MemberID, term: Term, reply: @escaping (String?) -> Void
+    ) {
         files.verifySnapshot(announced.path) { [self] verified in
             work.perform {
                 let rejection = offer(verified, announced, from: member, term: term)
@@ -143,7 +149,8 @@ package final class Snapshots: ReplicaComponent {
         if disk.isStopping { return "stopped" }
         if raft.machine.comparison.isInMinority { return Self.minorityRejection }
         switch verified {
-        case .success(let snapshot) where snapshot.position == announced.position && snapshot.stateHash == announced.stateHash:
+        case .success(let snapshot)
+        where snapshot.position == announced.position && snapshot.stateHash == announced.stateHash:
             offers.append(snapshot)
             raft.step(.snapshotReceived(from: member, term: term, snapshot.position, snapshot.configuration))
             return nil

@@ -1,7 +1,8 @@
 import Codec
 import Raft
 
-/// Makes copies of the state database in the order that `BackupScheduler` sets: backups for clients and snapshots for members.
+/// Makes copies of the state database in the order that `BackupScheduler` sets: backups for clients and snapshots for
+/// members.
 package final class StateCopies: ReplicaComponent {
     let context: ReplicaContext
     /// Receives the finished snapshots.
@@ -12,7 +13,8 @@ package final class StateCopies: ReplicaComponent {
     private var mayBeStale = false
 
     static var suspectFailure: Unavailable {
-        .failed("this member is checking its state after a sign of corruption; back up another member, or try again later")
+        .failed(
+            "this member is checking its state after a sign of corruption; back up another member, or try again later")
     }
 
     init(_ context: ReplicaContext, reads: Reads) {
@@ -110,7 +112,8 @@ package final class StateCopies: ReplicaComponent {
             if mayBeStale { logEvent(.backupMayBeStale) }
             result = .success(
                 BackupCopy(
-                    source: file.source, stateHash: file.stateHash, mayBeStale: mayBeStale, hasWaiter: hasWaiter, done: done))
+                    source: file.source, stateHash: file.stateHash, mayBeStale: mayBeStale, hasWaiter: hasWaiter,
+                    done: done))
         case .failure(let failure):
             if !job.cancellation.isCancelled { logEvent(.backupFailed(failure.reason)) }
             let advice = failure.isDiskFull ? "; run etcliteutl backup to copy the data directory to another disk" : ""

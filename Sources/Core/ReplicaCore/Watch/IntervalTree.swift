@@ -35,7 +35,9 @@ final class IntervalTree<Value> {
 
         /// Restores the invariants after a child has changed, and returns the new root of this subtree.
         func rebalanced() -> Node {
-            if balance > 1, let right { return rotatedLeft(right.balance < 0 ? right.rotatedRight(right.left!) : right) }
+            if balance > 1, let right {
+                return rotatedLeft(right.balance < 0 ? right.rotatedRight(right.left!) : right)
+            }
             if balance < -1, let left { return rotatedRight(left.balance > 0 ? left.rotatedLeft(left.right!) : left) }
             return updated()
         }

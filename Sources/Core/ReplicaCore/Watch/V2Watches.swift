@@ -3,8 +3,9 @@ import V2Store
 
 /// The v2 watches. Everything that calls their sinks is a job of one `WatchQueue`.
 ///
-/// A new watch first goes to the apply thread, which searches the history and from then on records events for the path. Its
-/// response is ordered with the events, so the watcher is registered at exactly one index, with no gap and no duplicate.
+/// A new watch first goes to the apply thread, which searches the history and from then on records events for the path.
+/// Its response is ordered with the events, so the watcher is registered at exactly one index, with no gap and no
+/// duplicate.
 package final class V2Watches: ReplicaComponent {
     private final class Watcher {
         let sink: any WatchSink
@@ -36,17 +37,20 @@ package final class V2Watches: ReplicaComponent {
     init(_ context: ReplicaContext) {
         self.context = context
         queue = WatchQueue(context)
-     }
+    }
 
     /// The watchers that wait for an event.
     var count: Int { index.count }
 
     func checkInvariants() throws(BrokenInvariant) {
         guard watchers.count <= BrokenInvariant.maxCheckedCount else { return }
-        try require(index.count == watchers.values.count { $0.runningLookup == nil }, "a v2 watcher is looked up or registered")
+        try require(
+            index.count == watchers.values.count { $0.runningLookup == nil }, "a v2 watcher is looked up or registered")
     }
 
-    package func watch(_ path: TreePath, recursive: Bool, isStream: Bool, since: UInt64, sink: any WatchSink) -> WatchToken {
+    package func watch(_ path: TreePath, recursive: Bool, isStream: Bool, since: UInt64, sink: any WatchSink)
+        -> WatchToken
+    {
         lastNumber += 1
         let token = WatchToken(lastNumber)
         metrics.counters.watchRequests += 1
@@ -90,7 +94,9 @@ package final class V2Watches: ReplicaComponent {
             queue.charge(8)
             if !watcher.isStarted { watcher.sink.started(index: now) }
             watcher.isStarted = true
-            if case .event(let event) = lookup, watchers[token.number] != nil { sendLast(SharedEvent(event), to: watcher) }
+            if case .event(let event) = lookup, watchers[token.number] != nil {
+                sendLast(SharedEvent(event), to: watcher)
+            }
         }
     }
 
@@ -113,7 +119,9 @@ package final class V2Watches: ReplicaComponent {
             }
         }
         events.removeAll { $0.isRefresh || $0.action == .cluster }
-        let bytes = events.reduce(0) { $0 + 256 + $1.path.bytes.count + $1.node.value.count + ($1.previous?.value.count ?? 0) }
+        let bytes = events.reduce(0) {
+            $0 + 256 + $1.path.bytes.count + $1.node.value.count + ($1.previous?.value.count ?? 0)
+        }
         if !events.isEmpty { queue.submit(bytes: bytes) { [self] in dispatch(events) } }
     }
 
@@ -151,8 +159,8 @@ package final class V2Watches: ReplicaComponent {
 
     /// Restarts the watchers after a snapshot has skipped the events from `first` on.
     ///
-    /// One-shot watchers repeat their lookup in the snapshot's history. As in etcd, a stream can get only one event from the
-    /// history, so streams end instead and their clients watch again.
+    /// One-shot watchers repeat their lookup in the snapshot's history. As in etcd, a stream can get only one event
+    /// from the history, so streams end instead and their clients watch again.
     func resync(since first: UInt64) {
         visitAll { [self] watcher in
             guard watcher.runningLookup == nil else { return }

@@ -146,7 +146,8 @@ final class V3WatchHub: ReplicaComponent {
 
     /// Adds a step for each synced watcher that overlaps one of `ranges`, which must be in ascending order.
     ///
-    /// The search never goes back: a watcher that it has passed and that overlaps a later range overlaps the present one too.
+    /// The search never goes back: a watcher that it has passed and that overlaps a later range overlaps the present
+    /// one too.
     func visitSynced(in ranges: some Sequence<KeyRange>, _ body: @escaping (V3Watcher) -> Void) {
         var remaining = ranges.makeIterator()
         var range = remaining.next()
@@ -173,7 +174,8 @@ final class V3WatchHub: ReplicaComponent {
         if events.isEmpty { return true }
         guard watcher.stream.acceptsEvents else { return false }
         watcher.lastNotifiedAt = now
-        watcher.stream.sink?.events(events, watch: watcher.id, revision: watcher.state == .synced ? nil : revisions.current)
+        watcher.stream.sink?.events(
+            events, watch: watcher.id, revision: watcher.state == .synced ? nil : revisions.current)
         touch(watcher.stream)
         return true
     }

@@ -17,8 +17,8 @@ package final class V3Watches: ReplicaComponent {
 
     /// The events of a job are sorted in one step. A revision is never split.
     private static let eventsPerJob = 1024
-    /// Events that have waited this long go to few watchers. The others become unsynced, and get many revisions at once, so that
-    /// a large fan-out cannot delay all other watches without bound.
+    /// Events that have waited this long go to few watchers. The others become unsynced, and get many revisions at
+    /// once, so that a large fan-out cannot delay all other watches without bound.
     private static let overload = (nanoseconds: Int64(500_000_000), watchers: 256)
     private static let allKeys = KeyRange([], .open)
 
@@ -41,10 +41,13 @@ package final class V3Watches: ReplicaComponent {
         try require(hub.revisions.current == revisions.current, "an idle queue has dispatched all events")
         let watchers = streams.values.flatMap(\.watchers.values)
         try require(hub.counts.watchers == watchers.count, "each watcher has an open stream")
-        try require(!watchers.contains { $0.state == .detached || $0.state == .closed }, "each watcher is synced or catching up")
+        try require(
+            !watchers.contains { $0.state == .detached || $0.state == .closed }, "each watcher is synced or catching up"
+        )
         for stream in streams.values {
             let unsynced = stream.watchers.values.count { $0.state != .synced }
-            try require(stream.unsyncedCount == unsynced, "progress notifications wait for exactly the unsynced watchers")
+            try require(
+                stream.unsyncedCount == unsynced, "progress notifications wait for exactly the unsynced watchers")
         }
     }
 
@@ -78,8 +81,10 @@ package final class V3Watches: ReplicaComponent {
 
     package func resume(_ token: WatchStreamToken) { submit { [self] in streams[token.number].map(hub.touch) } }
 
-    /// Takes back the events from `revision` on, which the sink has dropped after accepting them. It must call `resume` later.
-    package func rewind(watch: Int64, of token: WatchStreamToken, to revision: Int64, completion: @escaping () -> Void) {
+    /// Takes back the events from `revision` on, which the sink has dropped after accepting them. It must call `resume`
+    /// later.
+    package func rewind(watch: Int64, of token: WatchStreamToken, to revision: Int64, completion: @escaping () -> Void)
+    {
         submit { [self] in
             if let watcher = streams[token.number]?.watchers[watch] { catchUp.add(watcher, from: revision) }
             completion()
@@ -90,7 +95,9 @@ package final class V3Watches: ReplicaComponent {
         guard let stream = streams.removeValue(forKey: token.number) else { return }
         stream.sink = nil
         submit { [hub, queue] in
-            queue.addSteps(for: stream.watchers.keys.sorted()) { if let watcher = stream.watchers[$0] { hub.end(watcher) } }
+            queue.addSteps(for: stream.watchers.keys.sorted()) {
+                if let watcher = stream.watchers[$0] { hub.end(watcher) }
+            }
             stream.stalled = ([], [])
         }
     }
@@ -103,7 +110,8 @@ package final class V3Watches: ReplicaComponent {
         }
     }
 
-    /// Submits a job that ends by flushing the streams that it has touched, and by starting the catch-up queries that are due.
+    /// Submits a job that ends by flushing the streams that it has touched, and by starting the catch-up queries that
+    /// are due.
     private func submit(bytes: Int = 0, _ body: @escaping () -> Void) {
         queue.submit(bytes: bytes) { [self] in
             body()
@@ -161,7 +169,8 @@ package final class V3Watches: ReplicaComponent {
                 if lacksPrevious, watcher.options.wantsPrevious { return markUnsynced(watcher, at: first) }
                 allowance -= 1
                 let isServed =
-                    allowance >= 0 && watcher.stream.acceptsEvents && hub.send(batch.events(for: watcher), to: watcher, at: now)
+                    allowance >= 0 && watcher.stream.acceptsEvents
+                    && hub.send(batch.events(for: watcher), to: watcher, at: now)
                 if !isServed { markUnsynced(watcher, at: first) }
             }
         }
@@ -209,8 +218,8 @@ package final class V3Watches: ReplicaComponent {
 
     /// Responds to a progress request once all watchers of the stream are synced.
     ///
-    /// The response also waits while the revision is below a watch's start revision minus one. A client resumes after the last
-    /// revision it was sent, so it would go back and receive events twice (etcd#20221).
+    /// The response also waits while the revision is below a watch's start revision minus one. A client resumes after
+    /// the last revision it was sent, so it would go back and receive events twice (etcd#20221).
     private func sendProgress(of stream: MVCCWatchStream) {
         guard stream.wantsProgress, stream.unsyncedCount == 0 else { return }
         let current = hub.revisions.current
@@ -228,7 +237,8 @@ package final class V3Watches: ReplicaComponent {
         lastProgressScan = now
         hub.visitSynced(in: [Self.allKeys]) { [hub] watcher in
             let isDue = watcher.options.wantsProgress && now - watcher.lastNotifiedAt >= interval
-            guard isDue, watcher.next - 1 <= current, watcher.stream.unsyncedCount == 0, watcher.stream.acceptsEvents else {
+            guard isDue, watcher.next - 1 <= current, watcher.stream.unsyncedCount == 0, watcher.stream.acceptsEvents
+            else {
                 return
             }
             watcher.lastNotifiedAt = now

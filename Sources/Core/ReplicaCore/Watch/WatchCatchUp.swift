@@ -5,9 +5,9 @@ import MVCC
 
 /// Serves unsynced v3 watchers from the history; see docs/architecture/api.md. Only the jobs of the hub's queue use it.
 ///
-/// Watchers of any streams that are about equally far behind form a group, which reads each chunk once. No watcher joins a group
-/// that has begun, so none is set back. Each order of magnitude of the distance has a lane with one query in flight, so a short
-/// catch-up does not wait for long ones.
+/// Watchers of any streams that are about equally far behind form a group, which reads each chunk once. No watcher
+/// joins a group that has begun, so none is set back. Each order of magnitude of the distance has a lane with one query
+/// in flight, so a short catch-up does not wait for long ones.
 final class WatchCatchUp: ReplicaComponent {
     private final class Group {
         let number: UInt64
@@ -95,7 +95,8 @@ final class WatchCatchUp: ReplicaComponent {
     }
 
     func releasePins(at now: MonotonicTime) {
-        pins.releaseUnused(in: stateQueue, isServerBusy: lanes.contains { $0.reading != nil || !$0.waiting.isEmpty }, at: now)
+        pins.releaseUnused(
+            in: stateQueue, isServerBusy: lanes.contains { $0.reading != nil || !$0.waiting.isEmpty }, at: now)
     }
 
     private func enqueue(_ watcher: V3Watcher) {
@@ -104,7 +105,8 @@ final class WatchCatchUp: ReplicaComponent {
         let stream = watcher.stream
         guard stream.acceptsEvents else {
             watcher.state = .stalled
-            return watcher.hasBeenSynced ? stream.stalled.current.append(watcher) : stream.stalled.replays.append(watcher)
+            return watcher.hasBeenSynced
+                ? stream.stalled.current.append(watcher) : stream.stalled.replays.append(watcher)
         }
         let lane = lane(from: watcher.next)
         let group = lanes[lane].forming ?? addGroup(to: lane)
@@ -138,14 +140,16 @@ final class WatchCatchUp: ReplicaComponent {
         for watcher in group.watchers where group.contains(watcher) { cancelIfCompacted(watcher) }
         // A watcher that was rewound may have joined the same group again.
         group.watchers = group.watchers.filter(group.contains).uniqued(on: ObjectIdentifier.init)
-        guard let first = group.watchers.map(\.next).min(), let compacted = group.watchers.map(compactionRevision).min() else {
+        guard let first = group.watchers.map(\.next).min(), let compacted = group.watchers.map(compactionRevision).min()
+        else {
             return true
         }
         lanes[lane].reading = group
         stateQueue.readRevisions(
             CatchUpQuery(
                 number: group.number, from: min(first, hub.revisions.current + 1), compacted: compacted,
-                ranges: group.watchers.map(\.options.range), wantsPrevious: group.watchers.contains { $0.options.wantsPrevious },
+                ranges: group.watchers.map(\.options.range),
+                wantsPrevious: group.watchers.contains { $0.options.wantsPrevious },
                 cursor: group.cursor))
         return true
     }
@@ -163,13 +167,15 @@ final class WatchCatchUp: ReplicaComponent {
         }
     }
 
-    /// Handles the result of a query. It is never ahead of the hub, so a watcher becomes synced with no gap and no duplicate.
+    /// Handles the result of a query. It is never ahead of the hub, so a watcher becomes synced with no gap and no
+    /// duplicate.
     ///
     /// - Parameters:
     ///   - next: The first revision that is not complete.
     ///   - rest: Where to continue if that revision is read in pieces.
     func handleRevisions(_ query: CatchUpQuery, _ events: [MVCCEvent], next: Int64, rest: RevisionCursor?) {
-        guard let lane = lanes.firstIndex(where: { $0.reading?.number == query.number }), let group = lanes[lane].reading.take()
+        guard let lane = lanes.firstIndex(where: { $0.reading?.number == query.number }),
+            let group = lanes[lane].reading.take()
         else { return }
         let batch = EventBatch(events, chargedTo: hub.queue)
         let now = timers.monotonic
@@ -201,7 +207,8 @@ final class WatchCatchUp: ReplicaComponent {
         }
     }
 
-    /// A client resumes after the last revision that it has seen, so the sink holds the pieces of one until it is whole.
+    /// A client resumes after the last revision that it has seen, so the sink holds the pieces of one until it is
+    /// whole.
     private func hold(_ events: [SharedMVCCEvent], for watcher: V3Watcher, of group: Group) {
         guard let revision = events.first?.event.state.modified else { return }
         hub.queue.charge(events.count / 4)

@@ -3,8 +3,9 @@ import V2Store
 
 /// An index of live watchers by path, used to find the recipients of an event.
 ///
-/// A lookup costs one step per segment of the changed key and one per matching watcher, regardless of the number of other
-/// watchers. Results are in registration order. The dictionaries are never iterated, which keeps the order deterministic.
+/// A lookup costs one step per segment of the changed key and one per matching watcher, regardless of the number of
+/// other watchers. Results are in registration order. The dictionaries are never iterated, which keeps the order
+/// deterministic.
 package struct WatchIndex<ID: Hashable & Sendable>: Sendable {
     private struct Registration: Sendable {
         let path: TreePath
@@ -14,8 +15,8 @@ package struct WatchIndex<ID: Hashable & Sendable>: Sendable {
 
     /// Watchers in registration order.
     ///
-    /// Removal leaves a tombstone, and the array is compacted when more than half of it is tombstones. Thousands of watchers of one
-    /// key may end together, and a linear search or shift for each would take quadratic time.
+    /// Removal leaves a tombstone, and the array is compacted when more than half of it is tombstones. Thousands of
+    /// watchers of one key may end together, and a linear search or shift for each would take quadratic time.
     private struct WatcherList: Sendable {
         /// Invariant: ordered by ticket. `liveCount` slots, at least half of them, are live.
         private(set) var slots: [Slot] = []
@@ -63,8 +64,8 @@ package struct WatchIndex<ID: Hashable & Sendable>: Sendable {
     /// The number of watched paths. A path is dropped when its last watcher is unregistered.
     package var pathCount: Int { buckets.count }
 
-    /// Registers `id` as a watcher of `path`. An ID watches one path, so registering it again replaces its registration and moves
-    /// it to the end of the order.
+    /// Registers `id` as a watcher of `path`. An ID watches one path, so registering it again replaces its registration
+    /// and moves it to the end of the order.
     package mutating func register(_ id: ID, path: TreePath, recursive: Bool) {
         unregister(id)
         lastTicket += 1
@@ -94,8 +95,8 @@ package struct WatchIndex<ID: Hashable & Sendable>: Sendable {
 
     /// Returns each watcher that receives the event, once, in registration order.
     ///
-    /// `isTwice` applies only to streaming watchers, to which etcd sends the removal of the watched key itself twice. A one-shot
-    /// watch ignores it.
+    /// `isTwice` applies only to streaming watchers, to which etcd sends the removal of the watched key itself twice. A
+    /// one-shot watch ignores it.
     package func watchers(of event: Event) -> [(id: ID, isTwice: Bool)] {
         guard !registrations.isEmpty, event.isVisibleToWatchers else { return [] }
         var matched: [(ticket: UInt64, id: ID, isTwice: Bool)] = []

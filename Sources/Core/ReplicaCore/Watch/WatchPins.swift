@@ -1,7 +1,7 @@
 import Codec
 
-/// Keeps the history for watchers that have just become unsynced. etcd would have buffered their events, so a compaction that
-/// follows at once must not cancel them.
+/// Keeps the history for watchers that have just become unsynced. etcd would have buffered their events, so a
+/// compaction that follows at once must not cancel them.
 struct WatchPins {
     /// Shared by the watchers that fell behind at about the same time.
     final class Pin {
@@ -25,7 +25,9 @@ struct WatchPins {
     private static let lifetimeNanoseconds: Int64 = 60_000_000_000
 
     mutating func pin(_ revision: Int64, in state: any StateQueue, at now: MonotonicTime) -> Pin {
-        if let last = pins.last, last.revision ?? .max <= revision, now - last.createdAt < Self.sharingNanoseconds { return last }
+        if let last = pins.last, last.revision ?? .max <= revision, now - last.createdAt < Self.sharingNanoseconds {
+            return last
+        }
         state.holdRevision(revision)
         let pin = Pin(revision, at: now)
         pins.append(pin)
@@ -39,7 +41,8 @@ struct WatchPins {
         for index in pins.indices.reversed() {
             if isServerBusy { pins[index].usedAt = now }
             let hasExpired =
-                now - pins[index].usedAt > Self.idleNanoseconds || now - pins[index].createdAt > Self.lifetimeNanoseconds
+                now - pins[index].usedAt > Self.idleNanoseconds
+                || now - pins[index].createdAt > Self.lifetimeNanoseconds
             guard hasExpired || isKnownUniquelyReferenced(&pins[index]) else { continue }
             if let revision = pins.remove(at: index).revision.take() { state.releaseRevision(revision) }
         }

@@ -4,8 +4,9 @@ import Primitives
 
 /// Runs the jobs of watches in order, in slices between which the event loop serves Raft.
 ///
-/// A job ends, with all the steps that it adds, before the next one begins. Jobs run among the callbacks of an update, so they may
-/// call sinks; a sink that calls back only submits another job. Work is counted instead of timed, so that it is deterministic.
+/// A job ends, with all the steps that it adds, before the next one begins. Jobs run among the callbacks of an update,
+/// so they may call sinks; a sink that calls back only submits another job. Work is counted instead of timed, so that
+/// it is deterministic.
 final class WatchQueue: ReplicaComponent {
     let context: ReplicaContext
     /// The nanoseconds for which the running job has waited.

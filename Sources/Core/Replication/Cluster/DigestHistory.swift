@@ -6,8 +6,8 @@ import Raft
 struct DigestHistory: Sendable {
     private(set) var digests: [StateDigest] = []
 
-    /// Under load a report adds about five digests, so this covers some seconds of lag. A member that lags further is still
-    /// compared, at the coarser indexes that every report repeats.
+    /// Under load a report adds about five digests, so this covers some seconds of lag. A member that lags further is
+    /// still compared, at the coarser indexes that every report repeats.
     private static let maxCount = 2 * StateReport.maxDigests
 
     func digest(at index: Index) -> StateDigest? {
@@ -16,7 +16,8 @@ struct DigestHistory: Sendable {
     }
 
     mutating func merge(_ report: [StateDigest]) {
-        // If a member contradicts an earlier report, its data has been replaced and the earlier reports no longer apply.
+        // If a member contradicts an earlier report, its data has been replaced and the earlier reports no longer
+        // apply.
         if report.contains(where: { new in digest(at: new.position.index).map { $0 != new } ?? false }) { digests = [] }
         for new in report where digest(at: new.position.index) == nil {
             digests.insert(new, at: firstOffset(notBelow: new.position.index))

@@ -4,9 +4,10 @@ import Raft
 
 /// The alarms that are raised at the end of this member's log, which are those in force when the next entry is applied.
 ///
-/// The leader uses them to replace forbidden requests before they get an index. The check at the client API is not enough: a
-/// follower that has not yet applied an alarm forwards a write that was sent after the alarm was acknowledged. A check inside the
-/// state machine would give the same responses, but any change to its rules would change the result of replaying a log.
+/// The leader uses them to replace forbidden requests before they get an index. The check at the client API is not
+/// enough: a follower that has not yet applied an alarm forwards a write that was sent after the alarm was
+/// acknowledged. A check inside the state machine would give the same responses, but any change to its rules would
+/// change the result of replaying a log.
 struct LogAlarms: Sendable {
     private var appliedMembers: [Member]
     private var unapplied: [(index: Index, change: MembershipChange)] = []

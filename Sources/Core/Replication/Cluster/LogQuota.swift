@@ -2,7 +2,8 @@ import Codec
 import Members
 import Raft
 
-/// The part of the quota that the entries in this member's log leave, with which the leader rejects writes before they get an index.
+/// The part of the quota that the entries in this member's log leave, with which the leader rejects writes before they
+/// get an index.
 ///
 /// The check at the client API is not enough: all members admit writes at once, and each sees only the applied state.
 struct LogQuota: Sendable {

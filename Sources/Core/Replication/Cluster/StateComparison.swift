@@ -21,13 +21,14 @@ package enum StateFinding: Equatable, Sendable {
     case peerStatus(MemberID, StateStatus)
 }
 
-/// Compares this member's state with that of the voters, from the digests that all members send each other periodically.
+/// Compares this member's state with that of the voters, from the digests that all members send each other
+/// periodically.
 ///
-/// Each member evaluates only its own state, at the highest index for which a majority of the voters has reported the same
-/// digest. Missing reports are not evidence, so members that are down or slow never cause an alarm.
+/// Each member evaluates only its own state, at the highest index for which a majority of the voters has reported the
+/// same digest. Missing reports are not evidence, so members that are down or slow never cause an alarm.
 ///
-/// A majority can be wrong too. Every member that learns of a difference therefore checks its files, and one that fails heals.
-/// A member has diverged only if the difference remains between states that have all passed.
+/// A majority can be wrong too. Every member that learns of a difference therefore checks its files, and one that fails
+/// heals. A member has diverged only if the difference remains between states that have all passed.
 package struct StateComparison: Sendable {
     package private(set) var status: StateStatus
     /// A majority has matched this member's state at least once since startup.
@@ -94,12 +95,15 @@ package struct StateComparison: Sendable {
     }
 
     /// Records this member's latest digests and evaluates them.
-    package mutating func compare(_ digests: [StateDigest], in configuration: Configuration, at now: UInt64) -> StateFinding? {
+    package mutating func compare(_ digests: [StateDigest], in configuration: Configuration, at now: UInt64)
+        -> StateFinding?
+    {
         peers.removeAll { !configuration.contains($0.id) }
         guard status != .diverged else { return nil }
         own.merge(digests)
         let voters = peers.filter {
-            configuration.voters.contains($0.id) && $0.status != .diverged && now < $0.lastReportTime + Self.silenceMilliseconds
+            configuration.voters.contains($0.id) && $0.status != .diverged
+                && now < $0.lastReportTime + Self.silenceMilliseconds
         }
         switch evaluate(voters, in: configuration) {
         case .outvoted(let difference):
@@ -127,7 +131,8 @@ package struct StateComparison: Sendable {
     /// Whether a majority has another state.
     package var isInMinority: Bool { status == .outvoted || status == .diverged }
 
-    /// Returns true once for each period with an open difference in the cluster. The caller then checks the state database.
+    /// Returns true once for each period with an open difference in the cluster. The caller then checks the state
+    /// database.
     package mutating func beginCheckIfDue(at now: UInt64) -> Bool {
         let statuses = peers.filter { now < $0.lastReportTime + Self.silenceMilliseconds }.map(\.status) + [status]
         guard statuses.contains(.disputed) || statuses.contains(.outvoted) else {
@@ -141,7 +146,8 @@ package struct StateComparison: Sendable {
 
     package mutating func recordSoundState() { if check == .running { check = .passed } }
 
-    /// Peers skip the entries of a file whose receipt they get, so it is withheld until a majority has confirmed all of that file.
+    /// Peers skip the entries of a file whose receipt they get, so it is withheld until a majority has confirmed all of
+    /// that file.
     package func report(_ digests: [StateDigest], archives: [ArchiveReport] = []) -> StateReport {
         var archives = archives
         for offset in archives.indices { archives[offset].receipts.removeAll { $0.end > confirmedIndex?.value ?? 0 } }
@@ -155,11 +161,13 @@ package struct StateComparison: Sendable {
     private func evaluate(_ voters: [Peer], in configuration: Configuration) -> Evidence {
         guard let newest = own.digests.last?.position else { return .open(confirmed: nil, conflict: nil) }
         var conflict: (index: Index, difference: StateDifference)?
-        // Terms never decrease along a log. If a peer has applied a later term at or below this member's index, this member has
-        // applied entries that were never committed, and an idle cluster would never reach an index to compare at.
+        // Terms never decrease along a log. If a peer has applied a later term at or below this member's index, this
+        // member has applied entries that were never committed, and an idle cluster would never reach an index to
+        // compare at.
         let overtaking = voters.compactMap { peer in
             peer.history.digests.last.flatMap { last in
-                last.position.index <= newest.index && last.position.term > newest.term ? (peer.id, last.position.index) : nil
+                last.position.index <= newest.index && last.position.term > newest.term
+                    ? (peer.id, last.position.index) : nil
             }
         }
         if let index = overtaking.map(\.1).min() {
@@ -176,7 +184,9 @@ package struct StateComparison: Sendable {
             }
             for vote in votes where vote.digest != mine {
                 let sharing = votes.filter { $0.digest == vote.digest }.map(\.peer.id)
-                if sharing.count >= configuration.quorum { return .outvoted(difference(from: vote.peer, at: index, sharing)) }
+                if sharing.count >= configuration.quorum {
+                    return .outvoted(difference(from: vote.peer, at: index, sharing))
+                }
                 if conflict == nil { conflict = (index, difference(from: vote.peer, at: index, sharing)) }
             }
         }

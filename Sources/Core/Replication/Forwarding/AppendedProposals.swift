@@ -1,8 +1,8 @@
 import Codec
 import Raft
 
-/// Local proposals that this member appended as leader and has not applied yet. The outcome of each is decided by the entry that
-/// is committed at its index.
+/// Local proposals that this member appended as leader and has not applied yet. The outcome of each is decided by the
+/// entry that is committed at its index.
 ///
 /// ```
 ///   the index is applied with this entry      done
@@ -28,14 +28,17 @@ struct AppendedProposals: Sendable {
         if !payloads.isEmpty { runs.append(Run(first: first, term: term, payloads: payloads)) }
     }
 
-    /// Returns the proposals that are lost now that all entries up to `position` are applied. `termAt` looks up terms in the log.
+    /// Returns the proposals that are lost now that all entries up to `position` are applied. `termAt` looks up terms
+    /// in the log.
     mutating func handleApplied(_ position: LogPosition, _ termAt: (Index) -> Term?) -> [EntryPayload] {
         var lost: [EntryPayload] = []
         while let run = runs.first {
             if run.first <= position.index { lost += run.lost(upTo: min(run.last, position.index), termAt) }
             let rest = run.payloadsAfter(position.index)
             if !rest.isEmpty, run.term >= position.term {
-                if run.first <= position.index { runs[0] = Run(first: position.index.next, term: run.term, payloads: rest) }
+                if run.first <= position.index {
+                    runs[0] = Run(first: position.index.next, term: run.term, payloads: rest)
+                }
                 break
             }
             // The run is finished, or its remaining entries can never be committed.

@@ -1,6 +1,7 @@
 import Raft
 
-/// The leader's record of the last forward number accepted from each member in the current term. It detects duplicates and gaps.
+/// The leader's record of the last forward number accepted from each member in the current term. It detects duplicates
+/// and gaps.
 struct ForwardInbox: Sendable {
     private var term: Term = 0
     private var lastAccepted: [MemberID: UInt64] = [:]

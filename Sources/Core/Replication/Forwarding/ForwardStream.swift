@@ -2,17 +2,20 @@ import Raft
 
 /// Sequence numbers, send window and loss detection for the proposals forwarded to the leader of one term.
 ///
-/// A number consists of the sender's incarnation (40 bits, higher than all its earlier ones) and a counter from 1 (24 bits). The
-/// leader accepts the next number of the same incarnation, or the first number of a later one. Delayed messages from an earlier
-/// incarnation are therefore ignored, and the first message of a new one is not mistaken for a duplicate.
+/// A number consists of the sender's incarnation (40 bits, higher than all its earlier ones) and a counter from 1 (24
+/// bits). The leader accepts the next number of the same incarnation, or the first number of a later one. Delayed
+/// messages from an earlier incarnation are therefore ignored, and the first message of a new one is not mistaken for a
+/// duplicate.
 ///
-/// When the counter is exhausted, the sender starts the next incarnation, but only after every message is acknowledged. Otherwise
-/// the first message of the new incarnation could overtake a lost one, which the leader would then take for a duplicate.
+/// When the counter is exhausted, the sender starts the next incarnation, but only after every message is acknowledged.
+/// Otherwise the first message of the new incarnation could overtake a lost one, which the leader would then take for a
+/// duplicate.
 ///
-/// A timeout does not show that a message is lost: a slow link may still be delivering it. So the timer sends only a *probe*, an
-/// empty message with the number 0. The leader, of any release, takes that for a duplicate and repeats its last acknowledgement.
-/// Forwards keep their order on a connection, so the messages that precede an answered probe and are still unacknowledged were
-/// lost or rejected. Only then are they sent again. A wrong conclusion costs bandwidth, but the leader ignores the copies.
+/// A timeout does not show that a message is lost: a slow link may still be delivering it. So the timer sends only a
+/// *probe*, an empty message with the number 0. The leader, of any release, takes that for a duplicate and repeats its
+/// last acknowledgement. Forwards keep their order on a connection, so the messages that precede an answered probe and
+/// are still unacknowledged were lost or rejected. Only then are they sent again. A wrong conclusion costs bandwidth,
+/// but the leader ignores the copies.
 struct ForwardStream: Sendable {
     private(set) var term: Term = 0
     private var incarnation: UInt64
@@ -23,8 +26,8 @@ struct ForwardStream: Sendable {
     private var inflightBytes = 0
     private(set) var retryAt: UInt64?
     private var retryTimeout: UInt64
-    /// For each unanswered probe, the number of the last message before it. An answer counts for the oldest one, so a lost probe
-    /// can only delay a retransmission.
+    /// For each unanswered probe, the number of the last message before it. An answer counts for the oldest one, so a
+    /// lost probe can only delay a retransmission.
     private var probes = Queue<UInt64>()
     private var isRetransmissionDue = false
     private let settings: ReplicaSettings
@@ -53,7 +56,8 @@ struct ForwardStream: Sendable {
     static func mayFollow(_ number: UInt64, _ last: UInt64) -> Bool {
         let incarnation = number >> countBits
         let lastIncarnation = last >> countBits
-        return incarnation == lastIncarnation ? number == last &+ 1 : incarnation > lastIncarnation && number & maxCount == 1
+        return incarnation == lastIncarnation
+            ? number == last &+ 1 : incarnation > lastIncarnation && number & maxCount == 1
     }
 
     mutating func enterTerm(_ newTerm: Term) {
@@ -96,7 +100,8 @@ struct ForwardStream: Sendable {
         guard let probed = probes.first else { return }
         probes.removeFirst()
         if probed > acknowledged { return requestRetransmission() }
-        // That probe says nothing about later messages. If it was lost, and this answers a later one, the next answer will tell.
+        // That probe says nothing about later messages. If it was lost, and this answers a later one, the next answer
+        // will tell.
         retrySoon(at: now)
     }
 

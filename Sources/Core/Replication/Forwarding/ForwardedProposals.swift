@@ -1,7 +1,8 @@
 import Codec
 import Raft
 
-/// Tracks the proposals of local clients until they are applied, so that a leader change neither loses nor duplicates any.
+/// Tracks the proposals of local clients until they are applied, so that a leader change neither loses nor duplicates
+/// any.
 ///
 /// ```
 ///                        ┌───── sent ──────┐    forwarded to the leader: `SentProposals`
@@ -10,9 +11,9 @@ import Raft
 ///                 └──────────────┴─ lost: certain never to be committed
 /// ```
 ///
-/// A proposal is in exactly one of the states waiting, sent and appended. It returns to waiting only when the earlier attempt can
-/// no longer be committed; the two types named above explain how they detect this. An abandoned proposal is not proposed (again),
-/// but an attempt that is already in flight may still commit.
+/// A proposal is in exactly one of the states waiting, sent and appended. It returns to waiting only when the earlier
+/// attempt can no longer be committed; the two types named above explain how they detect this. An abandoned proposal is
+/// not proposed (again), but an attempt that is already in flight may still commit.
 struct ForwardedProposals: Sendable {
     private(set) var waiting = Queue<EntryPayload>()
     private var waitingBytes = 0
@@ -29,7 +30,9 @@ struct ForwardedProposals: Sendable {
 
     /// The size of the waiting and sent proposals.
     var bytes: Int { waitingBytes + sent.bytes }
-    var hasCapacity: Bool { bytes < settings.maxForwardBytes && waiting.count + sent.count < settings.maxForwardEntries }
+    var hasCapacity: Bool {
+        bytes < settings.maxForwardBytes && waiting.count + sent.count < settings.maxForwardEntries
+    }
 
     // MARK: Waiting
 
@@ -38,7 +41,8 @@ struct ForwardedProposals: Sendable {
         waiting.append(contentsOf: payloads)
     }
 
-    /// Returns proposals to the front of the queue, because they were lost, or were dequeued but neither sent nor appended.
+    /// Returns proposals to the front of the queue, because they were lost, or were dequeued but neither sent nor
+    /// appended.
     mutating func requeue(_ payloads: [EntryPayload]) {
         let wanted = payloads.filter { abandoned.remove($0.request) == nil }
         for payload in wanted { waitingBytes += payload.size }
@@ -53,7 +57,9 @@ struct ForwardedProposals: Sendable {
         while scanned < waiting.count {
             let payload = waiting[scanned]
             let isChange = payload.kind == EntryKind.membership.rawValue
-            guard batch.isEmpty || (payload.size <= remainingBytes && batch.count < settings.maxMessageEntries && !isChange)
+            guard
+                batch.isEmpty
+                    || (payload.size <= remainingBytes && batch.count < settings.maxMessageEntries && !isChange)
             else { break }
             scanned += 1
             waitingBytes -= payload.size
@@ -106,16 +112,16 @@ struct ForwardedProposals: Sendable {
         sent.dropCompleted()
     }
 
-    /// Requeues lost proposals. All entries up to `position` must be applied, and their requests passed to `sent.markApplied`.
-    /// `termAt` looks up terms in the log.
+    /// Requeues lost proposals. All entries up to `position` must be applied, and their requests passed to
+    /// `sent.markApplied`. `termAt` looks up terms in the log.
     mutating func handleApplied(_ position: LogPosition, term termAt: (Index) -> Term?) {
         let lost = appended.handleApplied(position, termAt) + sent.handleApplied(position.term)
         requeue(lost)
         forgetAbandoned()
     }
 
-    /// Called after a snapshot is installed. Proposals in flight may be among the skipped entries, so they are not proposed
-    /// again.
+    /// Called after a snapshot is installed. Proposals in flight may be among the skipped entries, so they are not
+    /// proposed again.
     mutating func forgetInFlight() {
         appended.removeAll()
         sent.forgetAll()

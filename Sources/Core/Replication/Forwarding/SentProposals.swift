@@ -1,9 +1,9 @@
 import Codec
 import Raft
 
-/// Proposals that were forwarded to the leader and are not yet applied locally. The messages are numbered, so duplicates are
-/// harmless (`ForwardStream`, `ForwardInbox`). Their log indexes are unknown here, so outcomes are determined from request
-/// numbers:
+/// Proposals that were forwarded to the leader and are not yet applied locally. The messages are numbered, so
+/// duplicates are harmless (`ForwardStream`, `ForwardInbox`). Their log indexes are unknown here, so outcomes are
+/// determined from request numbers:
 ///
 /// ```
 ///   the request is applied                    done
@@ -21,8 +21,8 @@ struct SentProposals: Sendable {
         var bytes = 0
         /// The number of its requests that are not yet applied.
         var unappliedCount = 0
-        /// The batch has proposals that are not tracked to apply (unnumbered or abandoned), so only an acknowledgement shows that
-        /// they arrived.
+        /// The batch has proposals that are not tracked to apply (unnumbered or abandoned), so only an acknowledgement
+        /// shows that they arrived.
         var needsAcknowledgement = false
     }
 
@@ -34,7 +34,9 @@ struct SentProposals: Sendable {
     private var batchesDropped: UInt64 = 0
     private var stream: ForwardStream
 
-    init(incarnation: UInt64, settings: ReplicaSettings) { stream = ForwardStream(incarnation: incarnation, settings: settings) }
+    init(incarnation: UInt64, settings: ReplicaSettings) {
+        stream = ForwardStream(incarnation: incarnation, settings: settings)
+    }
 
     /// The number of requests whose outcome is unknown.
     var count: Int { batchByRequest.count }
@@ -57,7 +59,8 @@ struct SentProposals: Sendable {
             batch.bytes += payload.size
             if payload.request == 0 {
                 batch.needsAcknowledgement = true
-            } else if batchByRequest.updateValue(batchesDropped + UInt64(batches.count), forKey: payload.request) == nil {
+            } else if batchByRequest.updateValue(batchesDropped + UInt64(batches.count), forKey: payload.request) == nil
+            {
                 batch.unappliedCount += 1
             }
         }
@@ -81,8 +84,8 @@ struct SentProposals: Sendable {
     mutating func acknowledge(term: Term, number: UInt64, at now: UInt64) {
         guard stream.term == term else { return }
         if stream.isFromLaterIncarnation(number) {
-            // An earlier incarnation had a higher number because the clock went back. The leader has accepted nothing from this
-            // one, so renumber the unacknowledged batches.
+            // An earlier incarnation had a higher number because the clock went back. The leader has accepted nothing
+            // from this one, so renumber the unacknowledged batches.
             stream.startIncarnation(after: number)
             for slot in 0..<batches.count where stream.isUnacknowledged(batches[slot]) {
                 let bytes = batches[slot].bytes
@@ -92,7 +95,8 @@ struct SentProposals: Sendable {
         }
         let before = stream.acknowledged
         stream.acknowledge(number, at: now)
-        for batch in batches.all where batch.term == term && batch.number > before && batch.number <= stream.acknowledged {
+        for batch in batches.all
+        where batch.term == term && batch.number > before && batch.number <= stream.acknowledged {
             stream.removeInflight(bytes: batch.bytes)
         }
         dropCompleted()
@@ -102,8 +106,8 @@ struct SentProposals: Sendable {
 
     mutating func markApplied(_ requests: [UInt64]) { for request in requests { _ = removeRequest(of: request) } }
 
-    /// Stops tracking a request that no client is waiting for. Returns false if it is unknown. Retransmissions omit it, because a
-    /// client that has timed out may have written a newer value since.
+    /// Stops tracking a request that no client is waiting for. Returns false if it is unknown. Retransmissions omit it,
+    /// because a client that has timed out may have written a newer value since.
     mutating func abandon(_ request: UInt64) -> Bool {
         guard let slot = removeRequest(of: request) else { return false }
         batches[slot].needsAcknowledgement = true
@@ -111,13 +115,15 @@ struct SentProposals: Sendable {
         return true
     }
 
-    /// Returns the proposals that are lost now that an entry of `term` is applied. Earlier requests must have been passed to
-    /// `markApplied`.
+    /// Returns the proposals that are lost now that an entry of `term` is applied. Earlier requests must have been
+    /// passed to `markApplied`.
     mutating func handleApplied(_ term: Term) -> [EntryPayload] {
         var lost: [EntryPayload] = []
         while let batch = batches.first, batch.term < term {
             if batch.unappliedCount > 0 {
-                lost += batch.payloads.filter { $0.request != 0 && batchByRequest.removeValue(forKey: $0.request) != nil }
+                lost += batch.payloads.filter {
+                    $0.request != 0 && batchByRequest.removeValue(forKey: $0.request) != nil
+                }
             }
             dropFirst()
         }
@@ -144,8 +150,8 @@ struct SentProposals: Sendable {
     /// Drops the oldest batches that need no retransmission.
     mutating func dropCompleted() {
         while let batch = batches.first, batch.unappliedCount <= 0 {
-            // If all its requests were applied, the leader has accepted this batch and all earlier ones. Otherwise wait for the
-            // acknowledgement.
+            // If all its requests were applied, the leader has accepted this batch and all earlier ones. Otherwise wait
+            // for the acknowledgement.
             let isAccepted = !batch.needsAcknowledgement || batch.term != stream.term || !stream.isUnacknowledged(batch)
             guard isAccepted else { return }
             if stream.isUnacknowledged(batch) {

@@ -3,9 +3,12 @@ import Raft
 
 /// Splits an append and its payloads into consecutive appends that each fit the message size limit.
 package enum AppendSplitter {
-    /// - Parameter payloads: The payloads of the append's first entries, at least one. Entries without a payload are omitted.
+    /// - Parameter payloads: The payloads of the append's first entries, at least one. Entries without a payload are
+    ///   omitted.
     package static func split(_ message: Message, _ payloads: [EntryPayload], maxBytes: Int) -> [PeerMessage] {
-        guard case .append(let previous, let entries, let commit) = message.body else { return [.raft(message, payloads: [])] }
+        guard case .append(let previous, let entries, let commit) = message.body else {
+            return [.raft(message, payloads: [])]
+        }
         let bytes = payloads.reduce(0) { $0 + $1.size }
         if bytes <= maxBytes, payloads.count == entries.count { return [.raft(message, payloads: payloads)] }
         var chunks: [PeerMessage] = []

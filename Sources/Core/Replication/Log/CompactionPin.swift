@@ -6,9 +6,9 @@ import Raft
 ///                    │           └ no progress for 30 s: released
 ///                    └ failed: released
 ///
-/// One slow member must not make the log grow forever. Once `factor` compactions are overdue since the snapshot started, the log
-/// is compacted anyway and the member needs another snapshot. The factor then doubles, up to a limit, so any member that can copy
-/// a snapshot within that limit eventually catches up.
+/// One slow member must not make the log grow forever. Once `factor` compactions are overdue since the snapshot
+/// started, the log is compacted anyway and the member needs another snapshot. The factor then doubles, up to a limit,
+/// so any member that can copy a snapshot within that limit eventually catches up.
 struct CompactionPin: Sendable {
     /// The position and cumulative size of the log when a snapshot was started.
     struct Start: Sendable {

@@ -1,9 +1,9 @@
 import Codec
 import Raft
 
-/// Caches the payloads of the newest entries, so that the apply thread and an up-to-date peer get them without reading the disk.
-/// The size is limited, but entries that are not yet both durable and committed are always retained, because log readers have no
-/// other source for them.
+/// Caches the payloads of the newest entries, so that the apply thread and an up-to-date peer get them without reading
+/// the disk. The size is limited, but entries that are not yet both durable and committed are always retained, because
+/// log readers have no other source for them.
 struct EntryCache: Sendable {
     /// The index of the first cached payload, or of the next entry if the cache is empty.
     private(set) var first: Index
@@ -19,7 +19,8 @@ struct EntryCache: Sendable {
     var end: Index { Index(first.value + UInt64(payloads.count)) }
     var count: Int { payloads.count }
 
-    /// Adds the payload of a new log entry. After a gap (entries that bypassed the cache), the cache restarts at `index`.
+    /// Adds the payload of a new log entry. After a gap (entries that bypassed the cache), the cache restarts at
+    /// `index`.
     mutating func append(_ payload: EntryPayload, at index: Index) {
         if index != end { reset(next: index) }
         payloads.append(payload)
@@ -43,8 +44,8 @@ struct EntryCache: Sendable {
     /// Evicts the oldest entries, at most up to `safe`, until the cache is within its limit.
     mutating func trim(upTo safe: Index) { trim(upTo: safe, maxBytes: maxBytes) }
 
-    /// Evicts entries up to `unneeded`, which no peer is known to need. A few are retained for slightly lagging peers, in case
-    /// this member becomes the leader.
+    /// Evicts entries up to `unneeded`, which no peer is known to need. A few are retained for slightly lagging peers,
+    /// in case this member becomes the leader.
     mutating func release(upTo unneeded: Index) { trim(upTo: unneeded, maxBytes: maxBytes / 64) }
 
     private mutating func trim(upTo safe: Index, maxBytes: Int) {

@@ -1,9 +1,9 @@
 import Codec
 import Raft
 
-/// Limits the bytes of unacknowledged entries per peer, like `Inflights` in etcd-io/raft. Entries for a peer with a slow disk or
-/// network would otherwise pile up locally, in the network or in the peer's memory. The core limits only their number, since it
-/// does not know sizes.
+/// Limits the bytes of unacknowledged entries per peer, like `Inflights` in etcd-io/raft. Entries for a peer with a
+/// slow disk or network would otherwise pile up locally, in the network or in the peer's memory. The core limits only
+/// their number, since it does not know sizes.
 struct Inflights: Sendable {
     private struct Peer {
         /// The last index and the payload size of each message in flight.
@@ -18,8 +18,8 @@ struct Inflights: Sendable {
 
     init(maxBytes: Int) { self.maxBytes = maxBytes }
 
-    /// Returns how many of these payloads, from the first, may be sent now. With nothing in flight, a single payload may exceed
-    /// the limit.
+    /// Returns how many of these payloads, from the first, may be sent now. With nothing in flight, a single payload
+    /// may exceed the limit.
     func sendableCount(_ payloads: some Collection<EntryPayload>, to member: MemberID) -> Int {
         let inflightBytes = peers[member]?.bytes ?? 0
         var bytes = inflightBytes
@@ -35,7 +35,8 @@ struct Inflights: Sendable {
     func hasCapacity(for member: MemberID) -> Bool { (peers[member]?.bytes ?? 0) < maxBytes }
 
     mutating func recordSent(_ message: PeerMessage) {
-        guard case .raft(let raft, let payloads) = message, case .append(_, let entries, _) = raft.body, let last = entries.last
+        guard case .raft(let raft, let payloads) = message, case .append(_, let entries, _) = raft.body,
+            let last = entries.last
         else { return }
         let bytes = payloads.reduce(0) { $0 + $1.size }
         peers[raft.to, default: Peer()].messages.append((last.position.index, bytes))

@@ -3,22 +3,22 @@ import Raft
 /// Decides when to compact the Raft log: after a number of entries or bytes or when entries expire, and never past
 /// the state database's durable index.
 ///
-/// A member that receives a snapshot needs the entries after it. The log is therefore pinned during the transfer and until that
-/// member has caught up, but only up to a limit (`CompactionPin`).
+/// A member that receives a snapshot needs the entries after it. The log is therefore pinned during the transfer and
+/// until that member has caught up, but only up to a limit (`CompactionPin`).
 package struct LogCompactionPolicy: Sendable {
     /// The number of entries between two compactions (`--snapshot-count`).
     private let entriesPerCompaction: UInt64
     /// The payload size that triggers a compaction, whatever the number of entries.
     private let bytesPerCompaction: Int
-    /// The entries retained below the durable index, for slightly lagging peers and for inspection. `retainedBytes` reduces the
-    /// number if entries are large.
+    /// The entries retained below the durable index, for slightly lagging peers and for inspection. `retainedBytes`
+    /// reduces the number if entries are large.
     private let retainedEntries: UInt64
     private let retainedBytes: Int
     package static let defaultRetainedEntries: UInt64 = 5000
     package static let defaultRetainedBytes = 48 << 20
     package static let defaultBytesPerCompaction = 64 << 20
-    /// The log size that the free disk space allows. A compaction retains at most half of it, and a pinned log may reach twice
-    /// this size.
+    /// The log size that the free disk space allows. A compaction retains at most half of it, and a pinned log may
+    /// reach twice this size.
     package var bytesAllowed = Int.max
     /// The size of the state database, with which the retained log grows.
     package var stateBytes = 0
@@ -88,12 +88,13 @@ package struct LogCompactionPolicy: Sendable {
     /// Members that have received a snapshot and may need the entries after it.
     var pinnedFor: [MemberID] { pin.catchingUp }
 
-    /// The bytes that are retained for a large store even if that takes more than `retainedEntries`, so that a short absence does
-    /// not cost a long transfer. The log is replicated and applied far more slowly than a snapshot is sent, so a sixteenth of the
-    /// store suffices. The snapshot of a store below 16 MiB costs next to nothing.
+    /// The bytes that are retained for a large store even if that takes more than `retainedEntries`, so that a short
+    /// absence does not cost a long transfer. The log is replicated and applied far more slowly than a snapshot is
+    /// sent, so a sixteenth of the store suffices. The snapshot of a store below 16 MiB costs next to nothing.
     private var proportionalBytes: Int { stateBytes < 16 << 20 ? 0 : min(stateBytes / 16, 4 << 30, bytesAllowed / 2) }
 
-    /// Returns the index to compact to so that the retained entries before `end` remain, or nil if no compaction is due.
+    /// Returns the index to compact to so that the retained entries before `end` remain, or nil if no compaction is
+    /// due.
     private func compactionTarget(_ end: Index) -> Index? {
         let bySize = targetBySize(end)
         return expired > compactedIndex && expired <= end ? max(expired, bySize ?? expired) : bySize
@@ -127,7 +128,8 @@ package struct LogCompactionPolicy: Sendable {
             let bytes = sizes.written - since.written
             let factor = pin.factor
             let fitsOnDisk = bytes / 2 < bytesAllowed
-            let isShort = entries / factor < entriesPerCompaction + retainedEntries && bytes / Int(factor) < bytesPerCompaction
+            let isShort =
+                entries / factor < entriesPerCompaction + retainedEntries && bytes / Int(factor) < bytesPerCompaction
             if fitsOnDisk, isShort || bytes / Int(factor) < proportionalBytes { return nil }
             pin.giveUp()
         }
@@ -136,11 +138,13 @@ package struct LogCompactionPolicy: Sendable {
         return target
     }
 
-    /// Returns true if a compaction is waiting only for the state to become durable. It returns true again only after further
-    /// progress.
+    /// Returns true if a compaction is waiting only for the state to become durable. It returns true again only after
+    /// further progress.
     mutating func wantsDurableState(committed: Index) -> Bool {
         guard compactionTarget(committed) != nil, compactionTarget(min(durable, committed)) == nil else { return false }
-        if let durabilityRequestedAt, committed.value < durabilityRequestedAt.value + LogCompactionPolicy.entriesBetweenRequests {
+        if let durabilityRequestedAt,
+            committed.value < durabilityRequestedAt.value + LogCompactionPolicy.entriesBetweenRequests
+        {
             return false
         }
         durabilityRequestedAt = committed

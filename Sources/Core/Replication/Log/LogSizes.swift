@@ -1,7 +1,8 @@
 import Algorithms
 import Raft
 
-/// Tracks the payload size of the log by index. Sizes are sampled about every `bytesPerMark` bytes to keep memory use small.
+/// Tracks the payload size of the log by index. Sizes are sampled about every `bytesPerMark` bytes to keep memory use
+/// small.
 struct LogSizes: Sendable {
     /// In ascending order. The cumulative size up to and including `index` is `total`, or slightly less.
     private var marks: [(index: Index, total: Int)] = []
@@ -40,16 +41,19 @@ struct LogSizes: Sendable {
         return end > 0 ? marks[end - 1].index : nil
     }
 
-    /// Like `lastIndex`, but also finds an index before the first sample, by assuming that the entries between it and `start`,
-    /// the compaction point, are equally large. The entries of an earlier run have no samples.
+    /// Like `lastIndex`, but also finds an index before the first sample, by assuming that the entries between it and
+    /// `start`, the compaction point, are equally large. The entries of an earlier run have no samples.
     func estimatedIndex(followedBy bytes: Int, after start: Index) -> Index {
         if let sampled = lastIndex(followedBy: bytes) { return sampled }
-        guard let first = marks.first, first.index > start, self.bytes > bytes, first.total > compactedBytes else { return start }
+        guard let first = marks.first, first.index > start, self.bytes > bytes, first.total > compactedBytes else {
+            return start
+        }
         let share = min(1, Double(self.bytes - bytes) / Double(first.total - compactedBytes))
         return Index(start.value + UInt64(share * Double(first.index.value - start.value)))
     }
 
-    /// Moves the compaction point from `start` to `index`. Before the first sample, it estimates as `estimatedIndex` does.
+    /// Moves the compaction point from `start` to `index`. Before the first sample, it estimates as `estimatedIndex`
+    /// does.
     mutating func compact(from start: Index, to index: Index) {
         if let first = marks.first, start < index, index < first.index, first.total > compactedBytes {
             let share = Double(index.value - start.value) / Double(first.index.value - start.value)

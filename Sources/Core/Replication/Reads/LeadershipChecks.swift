@@ -1,8 +1,10 @@
 import Raft
 
-/// Requests to confirm that this member still leads, by a ReadIndex round (thesis §6.4) that they share with linearizable reads.
+/// Requests to confirm that this member still leads, by a ReadIndex round (thesis §6.4) that they share with
+/// linearizable reads.
 ///
-/// Unlike a read, a check does not wait for apply and is never passed on to another leader: it fails when leadership is lost.
+/// Unlike a read, a check does not wait for apply and is never passed on to another leader: it fails when leadership is
+/// lost.
 struct LeadershipChecks: Sendable {
     /// The index that each check needs committed, by number, until a quorum has acknowledged the round.
     private var unconfirmed: [UInt64: Index] = [:]

@@ -1,6 +1,7 @@
 import Raft
 
-/// Pending linearizable reads. Each waits first for the leader to confirm a read index, and then for that index to be applied.
+/// Pending linearizable reads. Each waits first for the leader to confirm a read index, and then for that index to be
+/// applied.
 ///
 /// A read is retried if its leader is lost. It ends only when it is released or the caller abandons it.
 struct ReadIndexQueue: Sendable {

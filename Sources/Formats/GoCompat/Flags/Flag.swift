@@ -9,7 +9,8 @@ package struct Flag: Sendable {
         case strings
         case int
         case number(default: Int64)
-        /// `default` is in nanoseconds; `text` is the same value as shown in the help. Only etclite's own flags allow days.
+        /// `default` is in nanoseconds; `text` is the same value as shown in the help. Only etclite's own flags allow
+        /// days.
         case duration(default: Int64, text: String, allowsDays: Bool = false)
     }
 

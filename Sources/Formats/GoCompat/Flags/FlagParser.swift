@@ -55,8 +55,8 @@ package struct ParsedFlags: Sendable {
     }
 }
 
-/// Parses flags as Go's `flag` package does: one or two dashes, and `=` or a space before the value. Parsing stops at the first
-/// positional argument or at `--`.
+/// Parses flags as Go's `flag` package does: one or two dashes, and `=` or a space before the value. Parsing stops at
+/// the first positional argument or at `--`.
 package struct FlagParser: Sendable {
     private let flags: [Flag]
 
@@ -73,7 +73,9 @@ package struct FlagParser: Sendable {
         var parsed = defaults
         var scanner = FlagScanner(arguments)
         while let word = try scanner.next() {
-            guard let flag = flags.first(where: { $0.names.contains(word.name) }) else { throw FlagError.undefined(word.name) }
+            guard let flag = flags.first(where: { $0.names.contains(word.name) }) else {
+                throw FlagError.undefined(word.name)
+            }
             try parsed.set(flag, as: word.name, to: scanner.value(of: word, isBool: flag.isBool))
         }
         parsed.arguments = Array(scanner.rest)
@@ -82,11 +84,11 @@ package struct FlagParser: Sendable {
 
     /// Like `parse`, but also accepts known flags after positional arguments, up to `--`.
     ///
-    /// An unknown word that starts with a dash is positional if it follows a positional argument, so `set /k -dash` works as in
-    /// etcdctl.
+    /// An unknown word that starts with a dash is positional if it follows a positional argument, so `set /k -dash`
+    /// works as in etcdctl.
     ///
-    /// - Parameter operandsBeforeRest: After this many positional arguments, the next word that is not a known flag starts a tail
-    ///   that is left unparsed. `exec-watch` uses this for its program and that program's flags.
+    /// - Parameter operandsBeforeRest: After this many positional arguments, the next word that is not a known flag
+    ///   starts a tail that is left unparsed. `exec-watch` uses this for its program and that program's flags.
     package func parseAnywhere(
         _ arguments: [String], operandsBeforeRest: Int = .max
     ) throws(FlagError) -> ParsedFlags {

@@ -4,13 +4,16 @@ package struct FlagError: Error, Equatable {
 
     package init(text: String) { self.text = text }
 
-    package static func undefined(_ name: String) -> FlagError { FlagError(text: "flag provided but not defined: -\(name)") }
+    package static func undefined(_ name: String) -> FlagError {
+        FlagError(text: "flag provided but not defined: -\(name)")
+    }
 
     package static func invalid(_ value: String, for name: String, isBool: Bool, reason: String) -> FlagError {
         let value = GoFormat.quoted(value)
         return FlagError(
             text: isBool
-                ? "invalid boolean value \(value) for -\(name): \(reason)" : "invalid value \(value) for flag -\(name): \(reason)"
+                ? "invalid boolean value \(value) for -\(name): \(reason)"
+                : "invalid value \(value) for flag -\(name): \(reason)"
         )
     }
 }
@@ -43,11 +46,14 @@ package struct FlagScanner {
         rest.removeFirst()
         if text == "--" { return nil }
         let word = Word(text)
-        guard let first = word.name.first, first != "-", first != "=" else { throw FlagError(text: "bad flag syntax: \(text)") }
+        guard let first = word.name.first, first != "-", first != "=" else {
+            throw FlagError(text: "bad flag syntax: \(text)")
+        }
         return word
     }
 
-    /// Returns the value of the flag that `next` just returned. A Boolean flag never takes the next argument as its value.
+    /// Returns the value of the flag that `next` just returned. A Boolean flag never takes the next argument as its
+    /// value.
     package mutating func value(of word: Word, isBool: Bool) throws(FlagError) -> String {
         if let attached = word.attached { return attached }
         if isBool { return "true" }

@@ -6,8 +6,8 @@ package struct ParsedWords: Sendable {
     package var operandsBeforeDashes: Int?
 }
 
-/// Parses flags as Go's `pflag` does: anywhere before `--`, with two dashes for long names and one for shorthands, which may
-/// be combined.
+/// Parses flags as Go's `pflag` does: anywhere before `--`, with two dashes for long names and one for shorthands,
+/// which may be combined.
 package struct LongFlagParser: Sendable {
     private let flags: [Flag]
 
@@ -33,7 +33,9 @@ package struct LongFlagParser: Sendable {
         return parsed
     }
 
-    private func parseLongFlag(_ word: String, _ rest: inout ArraySlice<String>, _ parsed: inout ParsedFlags) throws(FlagError) {
+    private func parseLongFlag(_ word: String, _ rest: inout ArraySlice<String>, _ parsed: inout ParsedFlags)
+        throws(FlagError)
+    {
         let body = word.dropFirst(2)
         guard !body.hasPrefix("-"), !body.hasPrefix("=") else { throw FlagError(text: "bad flag syntax: \(word)") }
         let name = body.prefix { $0 != "=" }
@@ -47,7 +49,8 @@ package struct LongFlagParser: Sendable {
         try set(flag, to: value, &parsed)
     }
 
-    private func parseShorthands(_ word: String, _ rest: inout ArraySlice<String>, _ parsed: inout ParsedFlags) throws(FlagError)
+    private func parseShorthands(_ word: String, _ rest: inout ArraySlice<String>, _ parsed: inout ParsedFlags)
+        throws(FlagError)
     {
         var letters = word.dropFirst()
         while let letter = letters.popFirst() {

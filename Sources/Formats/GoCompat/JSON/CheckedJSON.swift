@@ -1,9 +1,11 @@
 internal import FoundationEssentials
 
-/// The only way to Foundation's `JSONDecoder`, which traps on some input instead of throwing. `ModuleBoundaryTests` enforces that.
+/// The only way to Foundation's `JSONDecoder`, which traps on some input instead of throwing. `ModuleBoundaryTests`
+/// enforces that.
 ///
-/// One example is a valid integer that is written with 130 decimal places and an exponent. So the decoder sees only text whose
-/// numbers are short and well-formed, and that has no byte from which it would guess an encoding other than UTF-8.
+/// One example is a valid integer that is written with 130 decimal places and an exponent. So the decoder sees only
+/// text whose numbers are short and well-formed, and that has no byte from which it would guess an encoding other than
+/// UTF-8.
 package enum CheckedJSON {
     /// Enough for any 64-bit integer, and for any `Double` as Go writes it.
     private static let maxNumberBytes = 32

@@ -1,13 +1,17 @@
-/// Escapes the contents of a JSON string as Go's encoder does: HTML-safe, with each byte of invalid UTF-8 as `\ufffd`. It does not
-/// allocate.
+/// Escapes the contents of a JSON string as Go's encoder does: HTML-safe, with each byte of invalid UTF-8 as `\ufffd`.
+/// It does not allocate.
 package enum JSONEscaper {
     /// Returns whether the text needs no escaping, so that the caller can copy it in one piece.
-    package static func isPlain(_ text: Span<UInt8>) -> Bool { endOfPlain(text, from: plainPrefixLength(text)) == text.count }
+    package static func isPlain(_ text: Span<UInt8>) -> Bool {
+        endOfPlain(text, from: plainPrefixLength(text)) == text.count
+    }
 
     /// Passes the escaped text to `write` in pieces, without the quotes. Each piece is valid only during the call.
     ///
     /// - Parameter isHTMLSafe: If false, `<`, `>` and `&` are left as they are.
-    package static func escape(_ text: Span<UInt8>, isHTMLSafe: Bool = true, write: (UnsafeBufferPointer<UInt8>) -> Void) {
+    package static func escape(
+        _ text: Span<UInt8>, isHTMLSafe: Bool = true, write: (UnsafeBufferPointer<UInt8>) -> Void
+    ) {
         var start = 0
         var index = endOfPlain(text, from: plainPrefixLength(text))
         while index < text.count {
@@ -29,8 +33,8 @@ package enum JSONEscaper {
         return start
     }
 
-    /// Tests for the same bytes as `marks`, using the high bit. The loop has no branches or comparisons, because only then does
-    /// the compiler vectorize it to 16 bytes at a time.
+    /// Tests for the same bytes as `marks`, using the high bit. The loop has no branches or comparisons, because only
+    /// then does the compiler vectorize it to 16 bytes at a time.
     @inline(never)
     private static func isPlain(block: UnsafeBufferPointer<UInt8>) -> Bool {
         var found: UInt8 = 0
@@ -81,7 +85,9 @@ package enum JSONEscaper {
     }
 
     /// - Returns: The number of input bytes consumed.
-    private static func writeEscape(_ text: Span<UInt8>, at index: Int, _ write: (UnsafeBufferPointer<UInt8>) -> Void) -> Int {
+    private static func writeEscape(_ text: Span<UInt8>, at index: Int, _ write: (UnsafeBufferPointer<UInt8>) -> Void)
+        -> Int
+    {
         let byte = text[index]
         let length = UTF8Sequence.length(text, at: index)
         let escape: StaticString

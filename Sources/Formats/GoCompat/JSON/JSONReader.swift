@@ -1,7 +1,7 @@
 /// A JSON parser, with the error messages of Go's parser where they are easy to reproduce.
 ///
-/// `parseDocument` builds one value of limited depth. The other methods read piece by piece, for a text of any size and depth
-/// such as an etcd v2 store. Strings are bytes, so canonically equivalent Unicode strings remain different keys.
+/// `parseDocument` builds one value of limited depth. The other methods read piece by piece, for a text of any size and
+/// depth such as an etcd v2 store. Strings are bytes, so canonically equivalent Unicode strings remain different keys.
 package struct JSONReader {
     private let text: [UInt8]
     private var index = 0
@@ -35,7 +35,8 @@ package struct JSONReader {
         throw invalid(byte, location)
     }
 
-    /// Reads the next member name and its colon; returns nil at the end of the object. Call it after `{` and after each value.
+    /// Reads the next member name and its colon; returns nil at the end of the object. Call it after `{` and after each
+    /// value.
     package mutating func nextMemberName(isFirst: Bool) throws(JSONValue.Malformed) -> [UInt8]? {
         if consume("}") { return nil }
         if !isFirst { try expect(",", "after object key:value pair") }
@@ -91,7 +92,9 @@ package struct JSONReader {
     private mutating func object(depth: Int) throws(JSONValue.Malformed) -> JSONValue {
         index += 1
         var members: [(name: [UInt8], value: JSONValue)] = []
-        while let name = try nextMemberName(isFirst: members.isEmpty) { members.append((name, try value(depth: depth + 1))) }
+        while let name = try nextMemberName(isFirst: members.isEmpty) {
+            members.append((name, try value(depth: depth + 1)))
+        }
         return .object(members)
     }
 
@@ -193,5 +196,7 @@ package struct JSONReader {
         malformed("invalid character '\(Character(Unicode.Scalar(byte)))' \(location)")
     }
 
-    private func malformed(_ message: String) -> JSONValue.Malformed { JSONValue.Malformed(message: message, offset: index) }
+    private func malformed(_ message: String) -> JSONValue.Malformed {
+        JSONValue.Malformed(message: message, offset: index)
+    }
 }

@@ -40,7 +40,8 @@ package enum GoFormat {
         default: break
         }
         if isPrintable(scalar) { return String(scalar) }
-        return scalar.value > 0xffff ? "\\U" + hex(UInt64(scalar.value), width: 8) : "\\u" + hex(UInt64(scalar.value), width: 4)
+        return scalar.value > 0xffff
+            ? "\\U" + hex(UInt64(scalar.value), width: 8) : "\\u" + hex(UInt64(scalar.value), width: 4)
     }
 
     private static func isPrintable(_ scalar: Unicode.Scalar) -> Bool {
@@ -87,7 +88,7 @@ package enum GoFormat {
         while value >= 1000, unit < units.count - 1 {
             unit = unit + 1
             value = value / 1000
-         }
+        }
         let tenths = Int((value * 10 + 0.5).rounded(.down))
         // Values of ten or more have no fraction, and ties round to even.
         return tenths < 100

@@ -26,7 +26,8 @@ package enum GoLiteral {
         }
     }
 
-    /// Equivalent to `strconv.ParseInt` for a signed type, and to `strconv.ParseUint`, which accepts no sign, for an unsigned one.
+    /// Equivalent to `strconv.ParseInt` for a signed type, and to `strconv.ParseUint`, which accepts no sign, for an
+    /// unsigned one.
     ///
     /// - Parameter radix: At most 16. With 0, a 0x, 0o, 0b or 0 prefix selects the base, and `_` may separate digits.
     package static func integer<Value>(_ text: String, as type: Value.Type, radix: Int = 0) -> Integer<Value> {
@@ -125,7 +126,9 @@ package enum GoLiteral {
                 rest = rest.dropFirst(2)
             case UInt8(ascii: "u"), UInt8(ascii: "U"):
                 let count = letter == UInt8(ascii: "u") ? 4 : 8
-                guard let value = number(rest.prefix(count), 16, count), let scalar = Unicode.Scalar(value) else { return nil }
+                guard let value = number(rest.prefix(count), 16, count), let scalar = Unicode.Scalar(value) else {
+                    return nil
+                }
                 result += String(scalar).utf8
                 rest = rest.dropFirst(count)
             default: return nil

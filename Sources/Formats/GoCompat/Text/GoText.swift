@@ -63,7 +63,9 @@ package enum GoText {
         return clean
     }
 
-    package static func cleaned(path: String) -> String { String(decoding: cleaned(path: Array(path.utf8)), as: UTF8.self) }
+    package static func cleaned(path: String) -> String {
+        String(decoding: cleaned(path: Array(path.utf8)), as: UTF8.self)
+    }
 
     /// Returns a quoted JSON string. See `JSONEscaper`.
     package static func json(_ text: String, isHTMLSafe: Bool = true) -> String {

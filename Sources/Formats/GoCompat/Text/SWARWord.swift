@@ -1,8 +1,8 @@
-/// Eight bytes in one word, tested in parallel (SWAR, SIMD within a register). Values are long and special bytes in them are
-/// rare.
+/// Eight bytes in one word, tested in parallel (SWAR, SIMD within a register). Values are long and special bytes in
+/// them are rare.
 ///
-/// Each test returns a mask in which only the high bit of each byte is significant. Masks are combined with `|` and checked once.
-/// Bytes after the first match may be false positives.
+/// Each test returns a mask in which only the high bit of each byte is significant. Masks are combined with `|` and
+/// checked once. Bytes after the first match may be false positives.
 @usableFromInline
 package struct SWARWord {
     @usableFromInline
@@ -32,15 +32,16 @@ package struct SWARWord {
 }
 
 extension Span<UInt8> {
-    /// Advances from `index` in steps of eight bytes while the mask has no match. The caller checks the following bytes one by
-    /// one.
+    /// Advances from `index` in steps of eight bytes while the mask has no match. The caller checks the following bytes
+    /// one by one.
     @inlinable
     @inline(__always)
     package func skip(from index: Int, mask: (SWARWord) -> UInt64) -> Int {
         let text = bytes
         var index = index
         while text.byteCount - index >= 8,
-            mask(SWARWord(text.unsafeLoadUnaligned(fromByteOffset: index, as: UInt64.self))) & 0x8080_8080_8080_8080 == 0
+            mask(SWARWord(text.unsafeLoadUnaligned(fromByteOffset: index, as: UInt64.self))) & 0x8080_8080_8080_8080
+                == 0
         {
             index += 8
         }

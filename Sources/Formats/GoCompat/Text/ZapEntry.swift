@@ -1,4 +1,5 @@
-/// A structured log message, as etcd has written them since 3.5 with Go's `zap`: a constant text and typed fields in a fixed order.
+/// A structured log message, as etcd has written them since 3.5 with Go's `zap`: a constant text and typed fields in a
+/// fixed order.
 package struct ZapEntry: Equatable, Sendable, CustomStringConvertible {
     package var message: String
     package private(set) var fields: [Field] = []
@@ -13,7 +14,9 @@ package struct ZapEntry: Equatable, Sendable, CustomStringConvertible {
         for (name, value) in fields { add(name, value) }
     }
 
-    package mutating func add(_ name: String, _ value: some ZapValue) { fields.append(Field(name: name, json: value.zapJSON)) }
+    package mutating func add(_ name: String, _ value: some ZapValue) {
+        fields.append(Field(name: name, json: value.zapJSON))
+    }
 
     /// The members of a JSON object, without the braces.
     package var jsonMembers: String { fields.map { "\($0.name.zapJSON):\($0.json)" }.joined(separator: ",") }

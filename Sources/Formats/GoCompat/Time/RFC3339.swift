@@ -35,7 +35,7 @@ package struct RFC3339: Sendable {
         while fraction == .shortest, partDigits > 0, part % 10 == 0 {
             part = part / 10
             partDigits = partDigits - 1
-         }
+        }
         // A year has at most 10 digits and a sign, and the rest 26 bytes. The text is written from its end.
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 40) { buffer in
             var start = buffer.count
@@ -67,7 +67,8 @@ package struct RFC3339: Sendable {
 
     /// Parses a timestamp with an offset or `Z`, or a date, which means midnight UTC.
     ///
-    /// - Returns: Nanoseconds since the Unix epoch; nil if the text is invalid or the result overflows, as for Go's zero time.
+    /// - Returns: Nanoseconds since the Unix epoch; nil if the text is invalid or the result overflows, as for Go's
+    ///   zero time.
     package static func nanoseconds(parsing text: String) -> Int64? {
         var rest = Array(text.utf8)[...]
         guard let year = number(4, &rest), rest.removePrefix("-"), let month = number(2, &rest), rest.removePrefix("-"),
@@ -81,7 +82,8 @@ package struct RFC3339: Sendable {
         var nanoseconds: Int32 = 0
         if let separator = rest.popFirst() {
             guard "Tt ".utf8.contains(separator), let hour = number(2, &rest), rest.removePrefix(":"),
-                let minute = number(2, &rest), rest.removePrefix(":"), let second = number(2, &rest), hour < 24, minute < 60,
+                let minute = number(2, &rest), rest.removePrefix(":"), let second = number(2, &rest), hour < 24,
+                minute < 60,
                 second <= 60
             else { return nil }
             if rest.removePrefix(".") {
@@ -97,7 +99,8 @@ package struct RFC3339: Sendable {
         return Int64(exactly: seconds * 1_000_000_000 + Int128(nanoseconds))
     }
 
-    /// Parses a time without a zone as UTC. It may have dashes for colons, as in a file name: `2026-11-21T11-22-33.123`.
+    /// Parses a time without a zone as UTC. It may have dashes for colons, as in a file name:
+    /// `2026-11-21T11-22-33.123`.
     package static func nanoseconds(parsingWithoutZone text: String) -> Int64? {
         let date = text.prefix("2006-01-02T15".count)
         var clock = Array(text.dropFirst(date.count))

@@ -12,7 +12,9 @@ package struct HostAndPort: Equatable {
 
     /// Returns nil for characters that are invalid in a host, and for unbalanced brackets.
     package init?(_ text: some StringProtocol) {
-        guard let (name, suffix) = Self.split(Substring(text)), suffix.isEmpty || suffix.hasPrefix(":") else { return nil }
+        guard let (name, suffix) = Self.split(Substring(text)), suffix.isEmpty || suffix.hasPrefix(":") else {
+            return nil
+        }
         let isValid =
             text.hasPrefix("[")
             ? Self.isAddress(String(name)) : name.utf8.allSatisfy(Self.isHostByte) && !suffix.dropFirst().contains(":")
@@ -35,7 +37,9 @@ package struct HostAndPort: Equatable {
     }
 
     /// Parses a decimal number up to 65535, without a sign.
-    package static func port(_ text: some StringProtocol) -> UInt16? { text.utf8.allSatisfy(\.isDigit) ? UInt16(text) : nil }
+    package static func port(_ text: some StringProtocol) -> UInt16? {
+        text.utf8.allSatisfy(\.isDigit) ? UInt16(text) : nil
+    }
 
     /// Whether the host is an IPv4 or IPv6 address. The latter may have a zone.
     package static func isAddress(_ host: String) -> Bool {

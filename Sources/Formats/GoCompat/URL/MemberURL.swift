@@ -1,5 +1,5 @@
-/// The URL of a member, split by the rules of Go's `net/url`, with etcd's error messages. The caller validates the host and the
-/// port, because a listener accepts other values than a peer does.
+/// The URL of a member, split by the rules of Go's `net/url`, with etcd's error messages. The caller validates the host
+/// and the port, because a listener accepts other values than a peer does.
 package struct MemberURL: Sendable {
     package enum Scheme: String, Sendable, CustomStringConvertible {
         case http, https, unix, unixs

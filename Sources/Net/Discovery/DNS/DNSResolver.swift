@@ -39,7 +39,9 @@ package struct DNSResolver: Sendable {
             case ETCLITE_DNS_REFUSED: throw failure("read: connection refused")
             default: throw failure("server misbehaving")
             }
-            guard let answer = SRVAnswer(response: reply.response) else { throw failure("cannot unmarshal DNS message") }
+            guard let answer = SRVAnswer(response: reply.response) else {
+                throw failure("cannot unmarshal DNS message")
+            }
             let end = answer.canonicalName
             // An empty target means that the service is not available (RFC 2782).
             let records = answer.services[end, default: []].filter { !$0.target.isEmpty && $0.port != 0 }
@@ -56,7 +58,8 @@ package struct DNSResolver: Sendable {
         let serverCapacity = 64
         var server = [CChar](repeating: 0, count: serverCapacity)
         let result = etclite_dns_search(
-            name, loopbackPorts, CInt(loopbackPorts.count), timeoutSeconds, &response, CInt(Self.maxResponseBytes), &server,
+            name, loopbackPorts, CInt(loopbackPorts.count), timeoutSeconds, &response, CInt(Self.maxResponseBytes),
+            &server,
             CInt(serverCapacity))
         let address = String(decoding: server.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
         return (result, Array(response.prefix(Int(max(result, 0)))), address)

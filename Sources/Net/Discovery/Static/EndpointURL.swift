@@ -16,8 +16,8 @@ package struct EndpointURL: Sendable {
     /// As given, with the scheme in lower case. Member IDs are computed from it.
     package let text: String
 
-    /// The file of a Unix socket. `unix://name:1` is `name:1` in the working directory, as in etcd; `unix:///run/x` is `/run/x`,
-    /// which etcd cannot express.
+    /// The file of a Unix socket. `unix://name:1` is `name:1` in the working directory, as in etcd; `unix:///run/x` is
+    /// `/run/x`, which etcd cannot express.
     package var socketPath: String? {
         scheme.isSocketFile ? hostAndPort : nil
     }
@@ -45,8 +45,8 @@ package struct EndpointURLError: Error, Equatable, CustomStringConvertible {
 }
 
 extension EndpointURL {
-    /// Parses comma-separated URLs into a sorted list without duplicates. Whitespace around items is ignored; an empty string
-    /// gives an empty list.
+    /// Parses comma-separated URLs into a sorted list without duplicates. Whitespace around items is ignored; an empty
+    /// string gives an empty list.
     ///
     /// - Parameter needsPort: If false, a missing port defaults to that of the scheme.
     package static func list(_ text: String, needsPort: Bool = true) throws(EndpointURLError) -> [EndpointURL] {
@@ -86,7 +86,9 @@ extension EndpointURL {
         if scheme.isSocketFile, url.authority.isEmpty, url.tail.hasPrefix("/"), url.tail.count > 1 {
             return EndpointURL(scheme: scheme, host: "", port: 0, text: "\(scheme.rawValue)://\(url.tail)")
         }
-        guard let parsed = HostAndPort(url.authority) else { throw url.syntaxError("invalid character or port in host name") }
+        guard let parsed = HostAndPort(url.authority) else {
+            throw url.syntaxError("invalid character or port in host name")
+        }
         let defaultPort = needsPort ? nil : scheme.isEncrypted ? "443" : "80"
         guard let portText = parsed.portText ?? defaultPort, !portText.isEmpty else { throw url.formError }
         // The digits of a socket are part of its file name.

@@ -50,8 +50,8 @@ package struct InitialCluster: Equatable, Sendable {
     ///
     /// - Parameters:
     ///   - name: This member's name.
-    ///   - advertised: Its `--initial-advertise-peer-urls`; nil for a joining member, whose URLs the cluster learned when it was
-    ///     added.
+    ///   - advertised: Its `--initial-advertise-peer-urls`; nil for a joining member, whose URLs the cluster learned
+    ///     when it was added.
     ///   - resolve: Returns an address of a host name, or nil if it is unknown.
     package func verify(
         name: String, advertised: [EndpointURL]?, resolve: (String) -> String?
@@ -83,7 +83,8 @@ package struct InitialCluster: Equatable, Sendable {
         let unadvertised = local.peerURLs.filter { !advertised.contains($0) }
         if !unadvertised.isEmpty {
             let missing = text([Member(name: local.name, peerURLs: unadvertised)])
-            return "--initial-cluster has \(missing) but missing from --initial-advertise-peer-urls=\(ours) (\(difference))"
+            return
+                "--initial-cluster has \(missing) but missing from --initial-advertise-peer-urls=\(ours) (\(difference))"
         }
         let unlisted = advertised.filter { !local.peerURLs.contains($0) }
         if !unlisted.isEmpty {
@@ -93,8 +94,8 @@ package struct InitialCluster: Equatable, Sendable {
         return "failed to resolve \(ours) to match --initial-cluster=\(cluster) (\(difference))"
     }
 
-    /// Describes how two URL lists differ; nil if they resolve to the same addresses. `http://node1:2380` equals the URL with
-    /// node1's address.
+    /// Describes how two URL lists differ; nil if they resolve to the same addresses. `http://node1:2380` equals the
+    /// URL with node1's address.
     package static func difference(
         _ left: [EndpointURL], _ right: [EndpointURL], resolve: (String) -> String?
     ) -> String? {
@@ -109,14 +110,15 @@ package struct InitialCluster: Equatable, Sendable {
         }
     }
 
-    /// A URL whose host name is replaced by its address. `localhost` is kept: as in etcd it differs from 127.0.0.1, because it
-    /// yields a different member ID.
+    /// A URL whose host name is replaced by its address. `localhost` is kept: as in etcd it differs from 127.0.0.1,
+    /// because it yields a different member ID.
     private struct Resolved {
         let text: String
         let canonical: String
 
         init(_ url: EndpointURL, _ resolve: (String) -> String?) {
-            if !url.scheme.isSocketFile, CanonicalHost.canonical(host: url.host) != "localhost", !HostAndPort.isAddress(url.host),
+            if !url.scheme.isSocketFile, CanonicalHost.canonical(host: url.host) != "localhost",
+                !HostAndPort.isAddress(url.host),
                 let address = resolve(url.host)
             {
                 text = "\(url.scheme.rawValue)://\(HostAndPort.bracketed(address)):\(url.port)"

@@ -1,7 +1,8 @@
 /// The members that the flags of an offline command give a new cluster.
 ///
-/// The flags are parsed and checked by the code that the server's bootstrap uses. As there, all URLs come from `--initial-cluster`
-/// if that is given: IDs are derived from them, so hosts that spelled one differently would reject each other.
+/// The flags are parsed and checked by the code that the server's bootstrap uses. As there, all URLs come from
+/// `--initial-cluster` if that is given: IDs are derived from them, so hosts that spelled one differently would reject
+/// each other.
 package struct RestoredMembership: Sendable {
     /// This member's URLs; nil if neither flag is given.
     package let peerURLs: [String]?
@@ -9,7 +10,8 @@ package struct RestoredMembership: Sendable {
     package let otherMembers: [String: [String]]
 
     /// - Parameter advertised: `--initial-advertise-peer-urls`.
-    package init(name: String, initialCluster: String?, advertised: String?) throws(InitialCluster.InitialClusterError) {
+    package init(name: String, initialCluster: String?, advertised: String?) throws(InitialCluster.InitialClusterError)
+    {
         let own = try advertised.map(Self.parse)
         guard let initialCluster else {
             peerURLs = own?.map(\.text)

@@ -28,7 +28,8 @@ package struct GRPCClient: Sendable {
         /// The further silence after which the connection is closed.
         let timeout: TimeAmount
 
-        /// - Parameter interval: Raised to 10 s, as in grpc-go. A server closes the connection of a client that pings too often.
+        /// - Parameter interval: Raised to 10 s, as in grpc-go. A server closes the connection of a client that pings
+        ///   too often.
         package init(interval: Duration, timeout: Duration) {
             self.interval = TimeAmount(max(interval, .seconds(10)))
             self.timeout = TimeAmount(timeout)
@@ -53,9 +54,12 @@ package struct GRPCClient: Sendable {
     /// - Throws: `Failure`, `HTTPClientError` or `CancellationError`.
     package func connect(to url: HTTPURL, deadlines: HTTPClientDeadlines) async throws {
         let deadline = deadlines.total.map { NIODeadline.now() + TimeAmount($0) } ?? .distantFuture
-        let opened = http.eventLoop.flatSubmit { connection(to: url, timeout: TimeAmount(deadlines.connect), deadline: deadline) }
+        let opened = http.eventLoop.flatSubmit {
+            connection(to: url, timeout: TimeAmount(deadlines.connect), deadline: deadline)
+        }
         do {
-            try await opened.flatMap { $0.value.awaitSettings(until: deadline, on: http.eventLoop) }.getAbandoningOnCancel()
+            try await opened.flatMap { $0.value.awaitSettings(until: deadline, on: http.eventLoop) }
+                .getAbandoningOnCancel()
         } catch {
             opened.whenSuccess { $0.value.closeIfUnused() }
             throw error
@@ -76,11 +80,12 @@ package struct GRPCClient: Sendable {
     ///   - url: Its target is the method's path.
     ///   - metadata: Fields with lower-case names.
     ///   - halfCloses: Ends the request stream after the messages.
-    ///   - isIdempotent: The call may be repeated, so it need not wait for the server's SETTINGS. Only such a call gets the
-    ///     status of a member that is out of service.
+    ///   - isIdempotent: The call may be repeated, so it need not wait for the server's SETTINGS. Only such a call gets
+    ///     the status of a member that is out of service.
     /// - Throws: `Failure`, `HTTPClientError`, `CancellationError`, or the error of `consume`.
     package func call(
-        _ url: HTTPURL, metadata: HTTPClientHeaders, messages: [[UInt8]], halfCloses: Bool = true, isIdempotent: Bool = false,
+        _ url: HTTPURL, metadata: HTTPClientHeaders, messages: [[UInt8]], halfCloses: Bool = true,
+        isIdempotent: Bool = false,
         deadlines: HTTPClientDeadlines,
         _ consume: ([UInt8]) async throws -> Bool
     ) async throws {
@@ -89,7 +94,8 @@ package struct GRPCClient: Sendable {
         let deadline = deadlines.total.map { NIODeadline.now() + TimeAmount($0) } ?? .distantFuture
         let begun = loop.flatSubmit {
             connection(to: url, timeout: TimeAmount(deadlines.connect), deadline: deadline).map { connection in
-                let call = GRPCClientCall(url, metadata, messages, halfCloses: halfCloses, maxMessageBytes: maxMessageBytes)
+                let call = GRPCClientCall(
+                    url, metadata, messages, halfCloses: halfCloses, maxMessageBytes: maxMessageBytes)
                 call.isIdempotent = isIdempotent
                 connection.value.begin(call, until: deadline)
                 return NIOLoopBound(call, eventLoop: loop)
@@ -124,21 +130,24 @@ package struct GRPCClient: Sendable {
         if let idle = idleConnections(to: url).first {
             return loop.makeSucceededFuture(NIOLoopBound(idle, eventLoop: loop))
         }
-        return http.dial(url, timeout: min(timeout, deadline - .now()), isHTTP2: true, options: { $0 }, initialize: { _ in })
-            .flatMapThrowing { channel in
-                let connection = GRPCClientConnection(to: server, keepAlive: keepAlive)
-                try channel.pipeline.syncOperations.addHandler(connection)
-                connections.value = connections.value.filter(\.isOpen) + [connection]
-                return NIOLoopBound(connection, eventLoop: loop)
-            }.flatMapErrorThrowing { error in
-                throw NIODeadline.now() < deadline
-                    ? HTTPClientError(dialling: error, to: url) : .timedOut(.total, address: url.hostHeader)
-            }
+        return http.dial(
+            url, timeout: min(timeout, deadline - .now()), isHTTP2: true, options: { $0 }, initialize: { _ in }
+        )
+        .flatMapThrowing { channel in
+            let connection = GRPCClientConnection(to: server, keepAlive: keepAlive)
+            try channel.pipeline.syncOperations.addHandler(connection)
+            connections.value = connections.value.filter(\.isOpen) + [connection]
+            return NIOLoopBound(connection, eventLoop: loop)
+        }.flatMapErrorThrowing { error in
+            throw NIODeadline.now() < deadline
+                ? HTTPClientError(dialling: error, to: url) : .timedOut(.total, address: url.hostHeader)
+        }
     }
 }
 
 extension EventLoopFuture where Value: Sendable {
-    /// Like `get`, but throws as soon as the task is cancelled. A dial cannot be stopped, and may take its whole timeout.
+    /// Like `get`, but throws as soon as the task is cancelled. A dial cannot be stopped, and may take its whole
+    /// timeout.
     fileprivate func getAbandoningOnCancel() async throws -> Value {
         let promise = eventLoop.makePromise(of: Value.self)
         cascade(to: promise)

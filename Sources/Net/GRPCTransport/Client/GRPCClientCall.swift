@@ -15,7 +15,9 @@ package final class GRPCClientCall {
     private var outcome: Result<Void, any Error>?
     private var reader: EventLoopPromise<[[UInt8]]?>?
 
-    package init(_ url: HTTPURL, _ metadata: HTTPClientHeaders, _ messages: [[UInt8]], halfCloses: Bool, maxMessageBytes: Int) {
+    package init(
+        _ url: HTTPURL, _ metadata: HTTPClientHeaders, _ messages: [[UInt8]], halfCloses: Bool, maxMessageBytes: Int
+    ) {
         self.maxMessageBytes = maxMessageBytes
         let head: HTTPFieldList = [
             (":method", "POST"), (":scheme", url.isEncrypted ? "https" : "http"), (":authority", url.hostHeader),

@@ -1,8 +1,8 @@
 import HTTPTransport
 import NIOCore
 
-/// An HTTP/2 connection of `GRPCClient`, with prior knowledge. It carries one call at a time, so it needs no scheduling of
-/// streams, and closing it cancels that call. Confined to the event loop.
+/// An HTTP/2 connection of `GRPCClient`, with prior knowledge. It carries one call at a time, so it needs no scheduling
+/// of streams, and closing it cancels that call. Confined to the event loop.
 package final class GRPCClientConnection: ChannelDuplexHandler {
     package typealias InboundIn = ByteBuffer
     package typealias OutboundIn = ByteBuffer
@@ -47,7 +47,8 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
         self.server = server
         self.keepAlive = keepAlive
         let settings = HTTP2Session.Settings(
-            streamWindow: Self.receiveWindow, connectionWindow: Self.receiveWindow, maxHeaderListBytes: Self.maxHeaderBytes)
+            streamWindow: Self.receiveWindow, connectionWindow: Self.receiveWindow,
+            maxHeaderListBytes: Self.maxHeaderBytes)
         session = HTTP2Session(.client, settings)
     }
 
@@ -189,7 +190,9 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
             case .goAway(let lastStream):
                 // The server still finishes the streams up to the one that it names (RFC 9113 §6.8).
                 hasGoAway = true
-                guard let stream, stream <= lastStream else { throw unprocessed("the server is closing the connection") }
+                guard let stream, stream <= lastStream else {
+                    throw unprocessed("the server is closing the connection")
+                }
             case .headers(let id, let block) where id == stream:
                 try handleHeaders(block, of: id)
             case .data(let id, let bytes) where id == stream:
@@ -199,7 +202,8 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
                 throw HTTPClientError.closedEarly(headReceived: true)
             case .closed(let id, let code) where id == stream:
                 throw code == .refusedStream
-                    ? unprocessed("the server rejected the stream") : .connectionBroken(reason: "the server reset the stream")
+                    ? unprocessed("the server rejected the stream")
+                    : .connectionBroken(reason: "the server reset the stream")
             case .settings, .headers, .data, .endOfData, .closed, .sent, .ping:
                 break
             }

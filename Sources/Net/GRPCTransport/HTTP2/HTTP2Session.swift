@@ -21,9 +21,9 @@ struct HTTP2ErrorCode: Equatable {
 
 /// One end of an HTTP/2 connection (RFC 9113), without I/O. nghttp2 does its frames, HPACK, stream states and windows.
 ///
-/// The library's callbacks only record events, which the owner takes after the library has returned. So no other code runs
-/// inside the library, or can re-enter it. The session may thus be ahead of its owner: an operation on a stream that has
-/// closed meanwhile does nothing. Confined to one thread.
+/// The library's callbacks only record events, which the owner takes after the library has returned. So no other code
+/// runs inside the library, or can re-enter it. The session may thus be ahead of its owner: an operation on a stream
+/// that has closed meanwhile does nothing. Confined to one thread.
 ///
 /// See nghttp2.org/documentation/programmers-guide.html.
 final class HTTP2Session {
@@ -155,7 +155,8 @@ final class HTTP2Session {
         _ = Self.withPairs(fields) { nghttp2_submit_headers(session, flags, stream, nil, $0, fields.count, nil) }
     }
 
-    /// Sends the queue's bytes as the windows allow, and then its ending. Must be called after each addition to the queue.
+    /// Sends the queue's bytes as the windows allow, and then its ending. Must be called after each addition to the
+    /// queue.
     func send(_ queue: SendQueue, on stream: StreamID) {
         guard queues[stream] == nil else { return }
         switch queue.ending {
@@ -220,7 +221,9 @@ final class HTTP2Session {
     /// The result of a callback that makes the library reset the stream.
     private static let streamFailure = NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE.rawValue
 
-    private func addField(name: UnsafeBufferPointer<UInt8>, value: UnsafeBufferPointer<UInt8>, of stream: StreamID) -> Int32 {
+    private func addField(name: UnsafeBufferPointer<UInt8>, value: UnsafeBufferPointer<UInt8>, of stream: StreamID)
+        -> Int32
+    {
         partialBlock.bytes += name.count + value.count + 32
         guard partialBlock.bytes <= maxHeaderListBytes, nghttp2_check_header_name(name.baseAddress, name.count) != 0,
             nghttp2_check_header_value(value.baseAddress, value.count) != 0
@@ -229,7 +232,8 @@ final class HTTP2Session {
             reset(stream, .protocolError)
             return Self.streamFailure
         }
-        let text = value.allSatisfy { $0 < 0x80 } ? String(decoding: value, as: UTF8.self) : String(escapingNonASCII: value)
+        let text =
+            value.allSatisfy { $0 < 0x80 } ? String(decoding: value, as: UTF8.self) : String(escapingNonASCII: value)
         if partialBlock.fields.isEmpty { partialBlock.fields.reserveCapacity(12) }
         partialBlock.fields.append((String(decoding: name, as: UTF8.self), text))
         return 0
@@ -239,7 +243,9 @@ final class HTTP2Session {
         // The connection's window is always reopened, or waiting streams would block the admitted ones.
         if role == .server { nghttp2_session_consume_connection(session, bytes.count) }
         // The library passes a part of the input, so a slice needs no copy.
-        let offset = input.withUnsafeReadableBytes { Int(bitPattern: bytes.baseAddress) - Int(bitPattern: $0.baseAddress) }
+        let offset = input.withUnsafeReadableBytes {
+            Int(bitPattern: bytes.baseAddress) - Int(bitPattern: $0.baseAddress)
+        }
         let slice = input.getSlice(at: input.readerIndex &+ offset, length: bytes.count)
         events.append(.data(stream, slice ?? ByteBuffer(bytes: bytes)))
     }
@@ -260,8 +266,8 @@ final class HTTP2Session {
         }
     }
 
-    /// After a complete response, tells the client to stop sending the rest of its request (RFC 9113 §8.1). An earlier reset
-    /// would drop the response.
+    /// After a complete response, tells the client to stop sending the rest of its request (RFC 9113 §8.1). An earlier
+    /// reset would drop the response.
     private func handleSent(_ header: nghttp2_frame_hd) {
         let type = nghttp2_frame_type(UInt32(header.type))
         guard role == .server, type == NGHTTP2_HEADERS || type == NGHTTP2_DATA,
@@ -309,8 +315,9 @@ extension HTTP2Session {
         var created: OpaquePointer?
         nghttp2_option_new(&created)
         let options = allocated(created)
-        // The library's rules for HTTP messages reject an `:authority` such as `#initially=[127.0.0.1:2379]`, which etcd's own
-        // client has sent, and the path of a Unix domain socket. `StreamHead` has the rules that matter here.
+        // The library's rules for HTTP messages reject an `:authority` such as `#initially=[127.0.0.1:2379]`, which
+        // etcd's own client has sent, and the path of a Unix domain socket. `StreamHead` has the rules that matter
+        // here.
         nghttp2_option_set_no_http_messaging(options, 1)
         // It would keep closed streams for their priorities: 4 MB after 17,000 calls.
         nghttp2_option_set_no_closed_streams(options, 1)
@@ -320,8 +327,8 @@ extension HTTP2Session {
             nghttp2_option_set_no_recv_client_magic(options, 1)
             nghttp2_option_set_no_auto_window_update(options, 1)
         }
-        // These limits end a connection after 1,000 cancellations, or as many frames for streams that have just ended. An API
-        // server that closes its watches causes more. Older versions have neither the limits nor the functions.
+        // These limits end a connection after 1,000 cancellations, or as many frames for streams that have just ended.
+        // An API server that closes its watches causes more. Older versions have neither the limits nor the functions.
         typealias SetRateLimit = @convention(c) (OpaquePointer, _ burst: UInt64, _ rate: UInt64) -> Void
         for name in ["nghttp2_option_set_stream_reset_rate_limit", "nghttp2_option_set_glitch_rate_limit"] {
             guard let function = dlsym(nil, name) else { continue }
@@ -339,7 +346,8 @@ extension HTTP2Session {
             HTTP2Session.from(context).partialBlock = HeaderBlock()
             return 0
         }
-        nghttp2_session_callbacks_set_on_header_callback(callbacks) { _, frame, name, nameBytes, value, valueBytes, _, context in
+        nghttp2_session_callbacks_set_on_header_callback(callbacks) {
+            _, frame, name, nameBytes, value, valueBytes, _, context in
             HTTP2Session.from(context).addField(
                 name: UnsafeBufferPointer(start: name, count: nameBytes),
                 value: UnsafeBufferPointer(start: value, count: valueBytes), of: frame?.pointee.hd.stream_id ?? 0)
@@ -399,7 +407,9 @@ extension HTTP2Session {
                 return text.baseAddress.map { $0 + offset }
             }
             let pairs = fields.map { name, value in
-                nghttp2_nv(name: copy(name), value: copy(value), namelen: name.utf8.count, valuelen: value.utf8.count, flags: 0)
+                nghttp2_nv(
+                    name: copy(name), value: copy(value), namelen: name.utf8.count, valuelen: value.utf8.count, flags: 0
+                )
             }
             return body(pairs)
         }

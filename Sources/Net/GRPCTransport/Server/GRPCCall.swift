@@ -15,8 +15,9 @@ extension GRPCResponder {
 
 /// One gRPC call: request messages, response messages and a status, framed on an HTTP/2 stream.
 ///
-/// Callbacks set in `GRPCResponder.begin` miss no event. After `finish` or `onEnd` only `onSent` fires, and sent messages are
-/// discarded. Confined to the connection's event loop. See github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
+/// Callbacks set in `GRPCResponder.begin` miss no event. After `finish` or `onEnd` only `onSent` fires, and sent
+/// messages are discarded. Confined to the connection's event loop. See
+/// github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
 package final class GRPCCall: HTTP2StreamHandler {
     private enum Input {
         case open
@@ -59,8 +60,8 @@ package final class GRPCCall: HTTP2StreamHandler {
     private var onSent: (() -> Void)?
     /// Received bytes that are not delivered: the beginning of a message, or whole messages if `hasUndelivered`.
     private var partial = ByteBuffer()
-    /// A whole message waits: there is no `onMessage` yet, the input is paused, the client does not read its responses, or the
-    /// call waits for memory.
+    /// A whole message waits: there is no `onMessage` yet, the input is paused, the client does not read its responses,
+    /// or the call waits for memory.
     private var hasUndelivered = false
     private var hasDeliveredMessage = false
     /// The calls of `pauseInput` without a `resumeInput`.
@@ -136,8 +137,8 @@ package final class GRPCCall: HTTP2StreamHandler {
 
     /// Sends the only response message, and finishes with the status OK.
     ///
-    /// - Parameter sent: Called once the response has gone to the socket, or is abandoned. It must not call back into the
-    ///   transport.
+    /// - Parameter sent: Called once the response has gone to the socket, or is abandoned. It must not call back into
+    ///   the transport.
     package func respond(_ message: ByteBuffer, sent: (() -> Void)? = nil) {
         if isClosed { sent?() } else { onSent = sent }
         send(message)
@@ -158,7 +159,9 @@ package final class GRPCCall: HTTP2StreamHandler {
 
     /// The rest of an admitted message, and otherwise no more than the first window.
     var wantedWindow: Int {
-        guard !isClosed, isWritable, !hasUndelivered, !hasWholeRequest, !account.isWaiting(for: .request) else { return 0 }
+        guard !isClosed, isWritable, !hasUndelivered, !hasWholeRequest, !account.isWaiting(for: .request) else {
+            return 0
+        }
         let admittedBytes = Self.prefixBytes + account[.request] / MemoryAccount.requestCopies
         return max(server.firstWindow, admittedBytes) - partial.readableBytes
     }
@@ -215,7 +218,9 @@ package final class GRPCCall: HTTP2StreamHandler {
 
     /// Consumes the first message. Returns nil if it is incomplete or has to wait.
     private func readMessage(from data: inout ByteBuffer) throws(GRPCStatus) -> ByteBuffer? {
-        guard let (flag, length) = data.getMultipleIntegers(at: data.readerIndex, as: (UInt8, UInt32).self) else { return nil }
+        guard let (flag, length) = data.getMultipleIntegers(at: data.readerIndex, as: (UInt8, UInt32).self) else {
+            return nil
+        }
         let isCompressed = try isCompressed(flag: flag)
         let maxBytes = server.limits.maxMessageBytes
         guard length <= maxBytes else {
@@ -226,7 +231,8 @@ package final class GRPCCall: HTTP2StreamHandler {
             if data.readableBytes >= server.firstWindow / 2 { _ = reserveRequest(bytes: Int(length)) }
             return nil
         }
-        let bytes = isCompressed ? max(wire.readableBytes, min(Gzip.claimedSize(of: wire), maxBytes)) : wire.readableBytes
+        let bytes =
+            isCompressed ? max(wire.readableBytes, min(Gzip.claimedSize(of: wire), maxBytes)) : wire.readableBytes
         let isAdmitted = !isUnary && !isCompressed || reserveRequest(bytes: bytes)
         guard isAdmitted, onMessage != nil, inputPauses == 0, isWritable else {
             hasUndelivered = true
@@ -253,8 +259,10 @@ package final class GRPCCall: HTTP2StreamHandler {
         guard flag == 1 else { throw GRPCStatus(.internalError, "grpc: received unexpected payload format \(flag)") }
         switch metadata.encoding {
         case "gzip": return true
-        case "", "identity": throw GRPCStatus(.internalError, "grpc: compressed flag set with identity or empty encoding")
-        case let other: throw GRPCStatus(.unimplemented, "grpc: Decompressor is not installed for grpc-encoding \"\(other)\"")
+        case "", "identity":
+            throw GRPCStatus(.internalError, "grpc: compressed flag set with identity or empty encoding")
+        case let other:
+            throw GRPCStatus(.unimplemented, "grpc: Decompressor is not installed for grpc-encoding \"\(other)\"")
         }
     }
 
@@ -275,8 +283,8 @@ package final class GRPCCall: HTTP2StreamHandler {
 
     // MARK: Termination
 
-    /// Ends the call on the transport's initiative. Unlike `finish`, it frees the unsent bytes and notifies the responder,
-    /// which would otherwise keep the call's watches for ever.
+    /// Ends the call on the transport's initiative. Unlike `finish`, it frees the unsent bytes and notifies the
+    /// responder, which would otherwise keep the call's watches for ever.
     func abort(_ status: GRPCStatus, orReset code: HTTP2ErrorCode = .internalError) {
         // Trailers cannot follow a partly sent message.
         if stream.hasBacklog(beyond: 0) { return stream.reset(code) }

@@ -12,9 +12,11 @@ package struct GRPCLimits: Sendable {
     package var writeTimeoutSeconds = 60
     /// Idle time after which a client is sent a PING (`--grpc-keepalive-interval`); 0 disables it.
     package var keepAliveSeconds = 7200
-    /// Further idle time after which the client is closed (`--grpc-keepalive-timeout`); 0 also disables pings, as in etcd.
+    /// Further idle time after which the client is closed (`--grpc-keepalive-timeout`); 0 also disables pings, as in
+    /// etcd.
     package var keepAliveTimeoutSeconds = 20
-    /// The shortest interval at which a client may ping while it is sent nothing (`--grpc-keepalive-min-time`); 0 allows any.
+    /// The shortest interval at which a client may ping while it is sent nothing (`--grpc-keepalive-min-time`); 0
+    /// allows any.
     package var minPingNanoseconds: Int64 = 0
 
     package init() {}

@@ -1,8 +1,8 @@
 import HTTPTransport
 import NIOCore
 
-/// Serves HTTP/2 as the secondary protocol of a listener's port. It passes gRPC calls to the responder and other requests back to
-/// the listener. Confined to the event loop.
+/// Serves HTTP/2 as the secondary protocol of a listener's port. It passes gRPC calls to the responder and other
+/// requests back to the listener. Confined to the event loop.
 package final class GRPCServer {
     package let loop: any EventLoop
     package let limits: GRPCLimits
@@ -11,7 +11,8 @@ package final class GRPCServer {
     /// Message bytes since the start.
     package internal(set) var receivedBytes: UInt64 = 0
     package internal(set) var sentBytes: UInt64 = 0
-    /// SETTINGS_INITIAL_WINDOW_SIZE: what a call may send before it is admitted. A larger message costs one more round trip.
+    /// SETTINGS_INITIAL_WINDOW_SIZE: what a call may send before it is admitted. A larger message costs one more round
+    /// trip.
     var firstWindow: Int { budget.maxBytes < 128 << 20 ? 16 << 10 : budget.maxBytes < 256 << 20 ? 32 << 10 : 65_535 }
     /// The writes that full sockets have not accepted.
     var blockedBytes = 0
@@ -37,7 +38,8 @@ package final class GRPCServer {
 
     /// - Parameter budget: The listener's budget; nil creates a new one.
     package init(
-        responder: any GRPCResponder, limits: GRPCLimits, loop: any EventLoop, isServing: Bool = true, budget: MemoryBudget? = nil
+        responder: any GRPCResponder, limits: GRPCLimits, loop: any EventLoop, isServing: Bool = true,
+        budget: MemoryBudget? = nil
     ) {
         self.budget = budget ?? MemoryBudget()
         isReady = isServing
@@ -73,9 +75,9 @@ package final class GRPCServer {
 
     /// Makes the server look dead: streams end, and connections close after their unary calls.
     ///
-    /// A new connection is closed without SETTINGS, which gRPC libraries wait for. They take that for a failed attempt and try
-    /// their next address, whereas they would return after a GOAWAY. A client that does not wait may make one plain HTTP request,
-    /// or one call of `paths`.
+    /// A new connection is closed without SETTINGS, which gRPC libraries wait for. They take that for a failed attempt
+    /// and try their next address, whereas they would return after a GOAWAY. A client that does not wait may make one
+    /// plain HTTP request, or one call of `paths`.
     package func rejectClients(except paths: [String]) {
         for connection in Array(connections.values) { connection.dismiss() }
         exemptPaths = paths
@@ -120,7 +122,9 @@ package final class GRPCServer {
     }
 
     func recycleBuffer(_ buffer: ByteBuffer) {
-        if spareBuffers.count < Self.maxSpareBuffers, buffer.capacity <= 2 * GRPCLimits.writeBytes { spareBuffers.append(buffer) }
+        if spareBuffers.count < Self.maxSpareBuffers, buffer.capacity <= 2 * GRPCLimits.writeBytes {
+            spareBuffers.append(buffer)
+        }
     }
 
     // MARK: Timers

@@ -29,7 +29,8 @@ enum Gzip {
             let room = min(maxBytes - output.readableBytes, max(255, output.readableBytes)) + 1
             let status = step(stream, from: &input, to: &output, room: room)
             guard output.readableBytes <= maxBytes else {
-                throw GRPCStatus(.resourceExhausted, "grpc: received message after decompression larger than max \(maxBytes)")
+                throw GRPCStatus(
+                    .resourceExhausted, "grpc: received message after decompression larger than max \(maxBytes)")
             }
             switch status {
             case Z_OK: break
@@ -50,7 +51,8 @@ enum Gzip {
         var status = Z_OK
         input.readWithUnsafeReadableBytes { compressed in
             output.writeWithUnsafeMutableBytes(minimumWritableBytes: room) { free in
-                stream.pointee.next_in = UnsafeMutablePointer(mutating: compressed.bindMemory(to: UInt8.self).baseAddress)
+                stream.pointee.next_in = UnsafeMutablePointer(
+                    mutating: compressed.bindMemory(to: UInt8.self).baseAddress)
                 stream.pointee.avail_in = UInt32(compressed.count)
                 stream.pointee.next_out = free.bindMemory(to: UInt8.self).baseAddress
                 stream.pointee.avail_out = UInt32(room)

@@ -59,9 +59,11 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
 
     /// Time allowed for sending the last bytes of a closing connection.
     private static let closeTimeoutSeconds = 5
-    /// While clients are rejected: the time from the preface to a probe's request. It needs no round trip, and delays a failover.
+    /// While clients are rejected: the time from the preface to a probe's request. It needs no round trip, and delays a
+    /// failover.
     private static let firstRequestTimeout = TimeAmount.milliseconds(200)
-    /// With more unsent frames, a client that does not read is not read from either. Its requests would only produce more.
+    /// With more unsent frames, a client that does not read is not read from either. Its requests would only produce
+    /// more.
     private static let maxQueuedFrames = 256
     /// The approximate memory of such a frame.
     private static let queuedFrameBytes = 256
@@ -90,7 +92,8 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
         self.context = context
         remoteAddress = context.remoteAddress
         // Fails for a Unix domain socket.
-        try? context.channel.syncOptions?.setOption(.tcpOption(.notSentLowWater), value: HTTPServerLimits.maxKernelUnsentBytes)
+        try? context.channel.syncOptions?.setOption(
+            .tcpOption(.notSentLowWater), value: HTTPServerLimits.maxKernelUnsentBytes)
         flushSoon()
         guard server.exemptPaths != nil else { return }
         server.loop.assumeIsolated().scheduleTask(in: Self.firstRequestTimeout) { [self] in
@@ -115,13 +118,18 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
-        // The end of the input gets here too, and an unoptimized SwiftNIO asserts if a failed write then closes the channel.
+        // The end of the input gets here too, and an unoptimized SwiftNIO asserts if a failed write then closes the
+        // channel.
         if nextFlush == .afterRead { flush() }
         context.fireChannelReadComplete()
     }
 
     func read(context: ChannelHandlerContext) {
-        if !isWritable, session.queuedFrameCount > Self.maxQueuedFrames { isReadDeferred = true } else { context.read() }
+        if !isWritable, session.queuedFrameCount > Self.maxQueuedFrames {
+            isReadDeferred = true
+        } else {
+            context.read()
+        }
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
@@ -155,7 +163,11 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
                 lastStream = id
                 openStream(id, block)
             case .headers(let id, let trailers):
-                if trailers.endsStream { streams[id]?.handler?.receiveEnd() } else { streams[id]?.reset(.protocolError) }
+                if trailers.endsStream {
+                    streams[id]?.handler?.receiveEnd()
+                } else {
+                    streams[id]?.reset(.protocolError)
+                }
             case .data(let id, let bytes):
                 guard let stream = streams[id] else { break }
                 stream.handler?.receive(bytes)
@@ -209,7 +221,9 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
             call.account.identify(as: user)
             account.identify(as: user)
         }
-        guard admit(call.stream, for: call, bytes: GRPCLimits.callOverheadBytes + 2 * metadata.keptBytes) else { return }
+        guard admit(call.stream, for: call, bytes: GRPCLimits.callOverheadBytes + 2 * metadata.keptBytes) else {
+            return
+        }
         if let timeout {
             let deadline = NIODeadline.now() + timeout
             call.deadline = deadline
@@ -254,7 +268,8 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
         if state == .draining, streams.isEmpty { flushSoon() }
     }
 
-    /// The window is computed at the next flush. Until then, the session may have counted data that the stream has not seen.
+    /// The window is computed at the next flush. Until then, the session may have counted data that the stream has not
+    /// seen.
     func updateWindowSoon(of stream: HTTP2Stream) {
         guard stream.isOpen, !stream.isWindowUpdateScheduled else { return }
         stream.isWindowUpdateScheduled = true
@@ -295,8 +310,8 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
         server.flushSoon(self)
     }
 
-    /// Any moment of writability resets the stall timer, because a client that reads at full speed may never be writable at
-    /// a tick.
+    /// Any moment of writability resets the stall timer, because a client that reads at full speed may never be
+    /// writable at a tick.
     func resumeWriting() {
         guard isWritable else { return }
         stalledSince = nil
@@ -404,7 +419,9 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
         guard isServing else { return socket.close() }
         exempt()
         drain()
-        for call in calls where !call.isUnary && !call.isClosed { call.abort(GRPCStatus(.unavailable, "transport is closing")) }
+        for call in calls where !call.isUnary && !call.isClosed {
+            call.abort(GRPCStatus(.unavailable, "transport is closing"))
+        }
     }
 
     /// Ends the connection of a client that has broken a rule.

@@ -1,6 +1,7 @@
 import NIOCore
 
-/// The rules for PING frames on a server's connection. See github.com/grpc/proposal/blob/master/A8-client-side-keepalive.md.
+/// The rules for PING frames on a server's connection. See
+/// github.com/grpc/proposal/blob/master/A8-client-side-keepalive.md.
 struct PingTracker {
     enum Action { case none, sendPing, close }
 
@@ -31,10 +32,11 @@ struct PingTracker {
         return earlyPings <= Self.maxEarlyPings
     }
 
-    /// Detects a hung client. Its kernel keeps TCP alive, so it would otherwise keep its connection, its watches and its place
-    /// in the queue of a lock. Called once a second.
+    /// Detects a hung client. Its kernel keeps TCP alive, so it would otherwise keep its connection, its watches and
+    /// its place in the queue of a lock. Called once a second.
     ///
-    /// - Parameter isWritable: A PING would not reach a client that reads nothing; `writeTimeoutSeconds` covers that case.
+    /// - Parameter isWritable: A PING would not reach a client that reads nothing; `writeTimeoutSeconds` covers that
+    ///   case.
     mutating func tick(isWritable: Bool) -> Action {
         hasResponded = false
         guard limits.keepAliveSeconds > 0, limits.keepAliveTimeoutSeconds > 0, isWritable else {

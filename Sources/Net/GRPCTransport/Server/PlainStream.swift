@@ -4,8 +4,8 @@ import Primitives
 
 /// Carries one `HTTPExchange` on an HTTP/2 stream: any request that is not a gRPC call.
 ///
-/// The stream's flow-control windows take the place of a socket's buffers, so backpressure, timeouts and the memory budget apply
-/// to each request separately. Confined to the event loop.
+/// The stream's flow-control windows take the place of a socket's buffers, so backpressure, timeouts and the memory
+/// budget apply to each request separately. Confined to the event loop.
 final class PlainStream: HTTP2StreamHandler, HTTPCarrier {
     var responderState: AnyObject?
     let isInputClosed = false
@@ -38,7 +38,9 @@ final class PlainStream: HTTP2StreamHandler, HTTPCarrier {
     // MARK: The request
 
     func begin(_ head: StreamHead) {
-        guard let request = makeRequest(head), let length = bodyLength(of: head) else { return stream.reset(.protocolError) }
+        guard let request = makeRequest(head), let length = bodyLength(of: head) else {
+            return stream.reset(.protocolError)
+        }
         let exchange = HTTPExchange(for: request.verb, over: self, on: listener)
         self.exchange = exchange
         exchange.begin(request, body: length)
@@ -79,7 +81,8 @@ final class PlainStream: HTTP2StreamHandler, HTTPCarrier {
 
     var wantedWindow: Int {
         guard exchange?.wantsBody == true else { return 0 }
-        return max(stream.connection.server.firstWindow, min(account[.request] / MemoryAccount.requestCopies, Self.maxWindow))
+        return max(
+            stream.connection.server.firstWindow, min(account[.request] / MemoryAccount.requestCopies, Self.maxWindow))
     }
 
     func receive(_ data: ByteBuffer) {

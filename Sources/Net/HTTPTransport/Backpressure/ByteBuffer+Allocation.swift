@@ -1,7 +1,8 @@
 import NIOCore
 
 extension ByteBuffer {
-    /// The memory that holding this buffer keeps allocated: its whole storage, also for a slice, and the storage's header.
+    /// The memory that holding this buffer keeps allocated: its whole storage, also for a slice, and the storage's
+    /// header.
     ///
     /// Capacities are powers of two. The unwritten tail is counted unless the buffer is so large that it has new pages.
     package var allocatedBytes: Int {

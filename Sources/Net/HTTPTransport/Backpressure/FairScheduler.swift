@@ -3,8 +3,8 @@ import Primitives
 
 /// Round-robin scheduling of connections with many pipelined requests.
 ///
-/// The work runs in bounded batches, between which the event loop polls its sockets. `execute` would not allow that: its tasks,
-/// and the tasks that they submit, all run before the next poll.
+/// The work runs in bounded batches, between which the event loop polls its sockets. `execute` would not allow that:
+/// its tasks, and the tasks that they submit, all run before the next poll.
 ///
 /// Confined to the event loop.
 final class FairScheduler {

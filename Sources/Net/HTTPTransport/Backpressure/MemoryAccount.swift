@@ -1,6 +1,7 @@
 import NIOCore
 
-/// One call's part of the `MemoryBudget`. Closing it releases everything, and later changes are ignored. Confined to the event loop.
+/// One call's part of the `MemoryBudget`. Closing it releases everything, and later changes are ignored. Confined to
+/// the event loop.
 package final class MemoryAccount: MemoryHolder {
     package enum Use: Int, CaseIterable {
         /// The call's objects and headers.
@@ -60,7 +61,8 @@ package final class MemoryAccount: MemoryHolder {
     package func reserve(_ use: Use, _ bytes: Int, orLater resume: (() -> Void)? = nil) -> Bool {
         // See `ByteBuffer.allocatedBytes`.
         let bytes =
-            use == .response && bytes > 1 && bytes < 4 << 20 ? 1 << (Int.bitWidth - (bytes - 1).leadingZeroBitCount) : bytes
+            use == .response && bytes > 1 && bytes < 4 << 20
+            ? 1 << (Int.bitWidth - (bytes - 1).leadingZeroBitCount) : bytes
         let more = bytes - self[use]
         if isClosed || isWaiting(for: use) { return false }
         if more <= 0 { return true }
@@ -76,7 +78,9 @@ package final class MemoryAccount: MemoryHolder {
             lastWait += 1
             let account = NIOLoopBound(self, eventLoop: connection.loop)
             let number = lastWait
-            let claim = MemoryLedger.Claim(self, bytes: more) { account.eventLoop.execute { account.value.endWait(number) } }
+            let claim = MemoryLedger.Claim(self, bytes: more) {
+                account.eventLoop.execute { account.value.endWait(number) }
+            }
             waits.append((use, number, claim, resume))
             ledger.enqueue(claim)
             return false
@@ -112,11 +116,13 @@ package final class MemoryAccount: MemoryHolder {
     ///
     /// - Parameter owner: Retained for as long.
     package func share(_ buffer: ByteBuffer, of owner: AnyObject? = nil) -> OutputPiece? {
-        // The start of the buffer, not of its unsent part. No other buffer can have this address while this one is retained.
+        // The start of the buffer, not of its unsent part. No other buffer can have this address while this one is
+        // retained.
         let address = buffer.withVeryUnsafeBytes { UInt(bitPattern: $0.baseAddress) }
         let caller = client.caller
         let isKept = budget.withLedger {
-            !$0.addHold(1, at: address, bytes: buffer.allocatedBytes, to: self, of: caller) || isTolerated(.output, by: $0)
+            !$0.addHold(1, at: address, bytes: buffer.allocatedBytes, to: self, of: caller)
+                || isTolerated(.output, by: $0)
         }
         let hold = OutputPiece.Hold { [self] in
             budget.release(on: connection.loop) { _ = $0.addHold(-1, at: address, bytes: 0, to: self, of: caller) }
@@ -155,8 +161,8 @@ package final class MemoryAccount: MemoryHolder {
     /// Whether the client has sent or read next to nothing for some seconds, as of the last `blocksOthers`.
     var isStalled: Bool { progress.seconds >= Self.stallSeconds }
 
-    /// Whether the call must end: others need its memory, and at its pace it would keep that for over five minutes. Called once
-    /// a second.
+    /// Whether the call must end: others need its memory, and at its pace it would keep that for over five minutes.
+    /// Called once a second.
     package func blocksOthers(isWaitingForClient: Bool) -> Bool {
         // An anonymous client can make its own login wait for any time.
         let counts =
@@ -167,7 +173,8 @@ package final class MemoryAccount: MemoryHolder {
         guard isStalled else { return false }
         let now = connection.loop.now
         return budget.withLedger {
-            $0.isInTheWay(self, rejected: budget.lastRejection.flatMap { now - $0.time < .seconds(5) ? $0.client : nil })
+            $0.isInTheWay(
+                self, rejected: budget.lastRejection.flatMap { now - $0.time < .seconds(5) ? $0.client : nil })
         }
     }
 }
@@ -187,5 +194,5 @@ package struct OutputPiece {
     package init(_ bytes: ByteBuffer, _ hold: Hold? = nil) {
         self.bytes = bytes
         self.hold = hold
-     }
+    }
 }

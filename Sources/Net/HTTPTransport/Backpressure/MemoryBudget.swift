@@ -42,7 +42,8 @@ package final class MemoryBudget: @unchecked Sendable {
 
     /// Called once a second. Returns whether a call is waiting for memory.
     ///
-    /// - Parameter isOpenToAll: Whether authentication is known to be off. Only then do hosts share more than `baseBytes`.
+    /// - Parameter isOpenToAll: Whether authentication is known to be off. Only then do hosts share more than
+    ///   `baseBytes`.
     package func tick(on loop: any EventLoop, isOpenToAll: Bool = false) -> Bool {
         withLedger { $0.isOpenToAll = isOpenToAll }
         if withLedger(\.waiting.isEmpty) { return false }
@@ -51,12 +52,14 @@ package final class MemoryBudget: @unchecked Sendable {
         return true
     }
 
-    /// The bytes that a new connection may hold without admission. It shrinks with their number, so that the sum grows slowly.
+    /// The bytes that a new connection may hold without admission. It shrinks with their number, so that the sum grows
+    /// slowly.
     var allowance: Int { min(max(4 << 10, baseBytes / 16 / (1 + connectionCount.load(ordering: .relaxed))), 32 << 10) }
 
     func withLedger<Value>(_ body: (MemoryLedger) -> Value) -> Value { lock.withLock { body(ledger) } }
 
-    /// For a change that may make room. Grants follow after a pause, so that what is freed together goes to the right clients.
+    /// For a change that may make room. Grants follow after a pause, so that what is freed together goes to the right
+    /// clients.
     func release(on loop: any EventLoop, _ body: (MemoryLedger) -> Void) {
         let clients = withLedger { ledger in
             body(ledger)
@@ -92,7 +95,8 @@ package final class ConnectionMemory {
         loop = channel.eventLoop
         address = ClientAddress.text(channel.remoteAddress)
         allowance = budget.allowance
-        // SwiftNIO keeps a socket's read buffers for as long as it is open. Setting their size fails only if it is closed.
+        // SwiftNIO keeps a socket's read buffers for as long as it is open. Setting their size fails only if it is
+        // closed.
         let reads = AdaptiveRecvByteBufferAllocator(minimum: 64, initial: 2048, maximum: allowance)
         try? channel.syncOptions?.setOption(.recvAllocator, value: reads)
         budget.connectionCount.add(1, ordering: .relaxed)

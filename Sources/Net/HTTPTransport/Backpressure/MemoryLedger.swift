@@ -2,8 +2,9 @@ import Primitives
 
 /// The charges, shares and queues of the client memory. See "Backpressure and memory" in docs/architecture/api.md.
 ///
-/// A share is a fraction of what the others leave, as in the buffers of a switch (Choudhury and Hahne, "Dynamic Queue Length
-/// Thresholds for Shared-Memory Packet Switches"). All variables, also of the nested types, are guarded by the `MemoryBudget`.
+/// A share is a fraction of what the others leave, as in the buffers of a switch (Choudhury and Hahne, "Dynamic Queue
+/// Length Thresholds for Shared-Memory Packet Switches"). All variables, also of the nested types, are guarded by the
+/// `MemoryBudget`.
 final class MemoryLedger {
     /// A client has one allowance for each kind. Buffers drain, so a call can wait for them. The other kinds are state.
     enum Kind: Int, CaseIterable { case calls, input, watches, buffers }
@@ -31,8 +32,8 @@ final class MemoryLedger {
         fileprivate var usage = Usage()
         fileprivate var clientCount = 0
         fileprivate var lastTurn = 0
-        /// The last client that began to wait while it held nothing. It must not wait for any number of stalled ones, so it may use
-        /// the whole share, and gets every other turn at the overdraft.
+        /// The last client that began to wait while it held nothing. It must not wait for any number of stalled ones,
+        /// so it may use the whole share, and gets every other turn at the overdraft.
         fileprivate weak var newcomer: Client?
         fileprivate var prefersNewcomer = false
         /// The number of holds on each shared buffer, by its address.
@@ -52,7 +53,8 @@ final class MemoryLedger {
         let allowance: Int
         fileprivate var bytes = InlineArray<4, Int>(repeating: 0)
         fileprivate var usage = Usage()
-        /// By order of magnitude. Calls that already hold buffers alternate with the others, because finishing them frees more.
+        /// By order of magnitude. Calls that already hold buffers alternate with the others, because finishing them
+        /// frees more.
         fileprivate var claims: [Int: FairQueue<Bool, Claim>] = [:]
         fileprivate var claimedBytes = 0
         fileprivate var isListed = false
@@ -84,8 +86,8 @@ final class MemoryLedger {
 
     private(set) var usedBytes = 0
     private(set) var waiting: [Client] = []
-    /// The one call whose buffers count against no share. Thus a response that is larger than any share is served, and calls that
-    /// hold a request and need more cannot wait for each other for ever.
+    /// The one call whose buffers count against no share. Thus a response that is larger than any share is served, and
+    /// calls that hold a request and need more cannot wait for each other for ever.
     private(set) var overdraft: MemoryHolder?
     /// Whether authentication is known to be off. A member that is starting does not know, nor does a proxy.
     var isOpenToAll = false
@@ -103,7 +105,7 @@ final class MemoryLedger {
     init(maxBytes: Int, baseBytes: Int) {
         self.maxBytes = maxBytes
         self.baseBytes = baseBytes
-     }
+    }
 
     func addClient(of name: Caller.Name, on connection: ObjectIdentifier, allowance: Int) -> Client {
         let caller = callers[name] ?? Caller(name)
@@ -151,7 +153,8 @@ final class MemoryLedger {
         holder.client = client
     }
 
-    /// Adds (1) or removes (-1) a hold on a buffer, which counts once in all and once for each caller. Returns whether it is new.
+    /// Adds (1) or removes (-1) a hold on a buffer, which counts once in all and once for each caller. Returns whether
+    /// it is new.
     func addHold(_ change: Int, at address: UInt, bytes: Int, to holder: MemoryHolder, of caller: Caller) -> Bool {
         let (holds, bytes) = shared[address] ?? (0, bytes)
         let own = caller.holds[address] ?? 0
@@ -176,12 +179,14 @@ final class MemoryLedger {
         return true
     }
 
-    /// Whether the holder may keep what has been added to it without admission. The limit is above that of `admit`, so that
-    /// admitted calls alone never reach it.
+    /// Whether the holder may keep what has been added to it without admission. The limit is above that of `admit`, so
+    /// that admitted calls alone never reach it.
     func tolerates(_ kind: Kind, of holder: MemoryHolder) -> Bool {
         let client = holder.client
         let caller = holder.client.caller
-        if client.bytes[kind.rawValue] + (kind == .buffers ? holder.sharedBytes : 0) <= 3 * client.allowance { return true }
+        if client.bytes[kind.rawValue] + (kind == .buffers ? holder.sharedBytes : 0) <= 3 * client.allowance {
+            return true
+        }
         func capacity(of bytes: Int) -> Int { kind == .buffers ? bytes : bytes / 4 * 3 }
         let isOverrun = usage[kind] > capacity(of: caller.isAnonymous ? maxBytes : poolBytes(of: caller)) / 4 * 5
         let limit = isOverrun ? minShare(of: caller) : capacity(of: poolBytes(of: caller)) / 8 * (caller.eighths + 1)
@@ -200,7 +205,8 @@ final class MemoryLedger {
             return capacity - (leavesRoom ? capacity / 8 : 0) - usage[kind]
         }
         let pool = poolBytes(of: caller)
-        let free = min(rest(of: maxBytes, after: usage), rest(of: pool, after: caller.isAnonymous ? caller.usage : usage))
+        let free = min(
+            rest(of: maxBytes, after: usage), rest(of: pool, after: caller.isAnonymous ? caller.usage : usage))
         let share = max(minShare(of: caller), (free + caller.usage[kind]) / 8 * caller.eighths)
         guard kind == .buffers else {
             return client.usage.state + bytes <= (share - caller.usage.state + client.usage.state) / 8 * 7
@@ -219,7 +225,9 @@ final class MemoryLedger {
         }
     }
 
-    private func minShare(of caller: Caller) -> Int { caller.hasMinShare ? poolBytes(of: caller) / 4 / max(4, minShareCount) : 0 }
+    private func minShare(of caller: Caller) -> Int {
+        caller.hasMinShare ? poolBytes(of: caller) / 4 / max(4, minShareCount) : 0
+    }
 
     private func mayOverdraw(_ holder: MemoryHolder) -> Bool {
         if overdraft == nil, waiting.isEmpty { beginOverdraft(holder) }
@@ -240,7 +248,8 @@ final class MemoryLedger {
         let client = claim.holder.client
         lastNumber += 1
         claim.number = lastNumber
-        claim.ticket = client.claims[claim.magnitude, default: FairQueue()].append(claim, from: claim.holder.buffers > 0)
+        claim.ticket = client.claims[claim.magnitude, default: FairQueue()].append(
+            claim, from: claim.holder.buffers > 0)
         if client.claimedBytes + client.usage.buffers == 0 { client.caller.newcomer = client }
         if client.caller.usage.buffers == 0, !client.caller.isAnonymous { latestCaller = client.caller }
         client.claimedBytes += claim.bytes
@@ -249,7 +258,8 @@ final class MemoryLedger {
 
     /// Lets the caller that came last use the room for small responses, with one call at a time.
     ///
-    /// It then need not wait until a crowd of slow readers is served. If each were favored on arrival, the crowd would fill that room.
+    /// It then need not wait until a crowd of slow readers is served. If each were favored on arrival, the crowd would
+    /// fill that room.
     func favorLatestCaller() { favoredCaller = latestCaller }
 
     /// Takes the claim out of its queue, or releases it if it has been granted.
@@ -261,7 +271,8 @@ final class MemoryLedger {
         client.claimedBytes -= claim.bytes
     }
 
-    /// Grants what fits, first to the clients that want the least. Callers take turns at the overdraft, so none starves.
+    /// Grants what fits, first to the clients that want the least. Callers take turns at the overdraft, so none
+    /// starves.
     func grantClaims() -> [@Sendable () -> Void] {
         var wakes: [@Sendable () -> Void] = []
         func grant(_ claim: Claim) {
@@ -274,12 +285,16 @@ final class MemoryLedger {
         waiting.sort { $0.usage.buffers + $0.claimedBytes < $1.usage.buffers + $1.claimedBytes }
         for client in waiting {
             for magnitude in client.claims.keys.sorted() {
-                while let claim = client.claims[magnitude]?.first, fits(claim.bytes, .buffers, claim.holder) { grant(claim) }
+                while let claim = client.claims[magnitude]?.first, fits(claim.bytes, .buffers, claim.holder) {
+                    grant(claim)
+                }
             }
         }
         func turn(_ claim: Claim) -> (Int, Int) {
             let caller = claim.holder.client.caller
-            return (caller.lastTurn, caller.prefersNewcomer && caller.newcomer === claim.holder.client ? 0 : claim.number)
+            return (
+                caller.lastTurn, caller.prefersNewcomer && caller.newcomer === claim.holder.client ? 0 : claim.number
+            )
         }
         if overdraft == nil, let claim = waiting.compactMap(\.oldestClaim).min(by: { turn($0) < turn($1) }) {
             beginOverdraft(claim.holder)
@@ -290,7 +305,8 @@ final class MemoryLedger {
         return wakes
     }
 
-    /// Whether a caller that waits, or the `rejected` one, needs the holder's memory. One that holds more is its own obstacle.
+    /// Whether a caller that waits, or the `rejected` one, needs the holder's memory. One that holds more is its own
+    /// obstacle.
     ///
     /// The holder's own connection does not count: a client that pauses would lose one call for the sake of its next.
     func isInTheWay(_ holder: MemoryHolder, rejected: Client?) -> Bool {

@@ -2,8 +2,8 @@ import NIOCore
 
 /// The buffers that an HTTP connection has written to its channel and that the socket may not have accepted yet.
 ///
-/// The channel reports only the number of unsent bytes. A buffer stays allocated until its last byte is sent, so this list maps
-/// that number to memory. It avoids a promise for each write.
+/// The channel reports only the number of unsent bytes. A buffer stays allocated until its last byte is sent, so this
+/// list maps that number to memory. It avoids a promise for each write.
 struct PendingWrites {
     private struct Write {
         /// The value of `writtenBytes` after this buffer.
@@ -34,7 +34,8 @@ struct PendingWrites {
     /// An upper bound on the unsent bytes that needs no `update`.
     var maxUnsentBytes: Int { writtenBytes - sentBytes }
 
-    /// The memory that only this connection holds. Writes since the last `update` count only if there is a known backlog.
+    /// The memory that only this connection holds. Writes since the last `update` count only if there is a known
+    /// backlog.
     var allocatedBytes: Int { unsentBytes == 0 ? 0 : unsharedBytes }
 
     var needsUpdate: Bool { unsentBytes > 0 || account.sharedBytes > 0 || writes.count >= Self.maxWritesBetweenUpdates }
@@ -62,6 +63,10 @@ struct PendingWrites {
             count += 1
             unsharedBytes -= write.allocatedBytes
         }
-        if count == writes.count, count > Self.maxWritesBetweenUpdates { writes = [] } else { writes.removeFirst(count) }
+        if count == writes.count, count > Self.maxWritesBetweenUpdates {
+            writes = []
+        } else {
+            writes.removeFirst(count)
+        }
     }
 }

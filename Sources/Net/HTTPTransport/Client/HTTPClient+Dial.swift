@@ -21,11 +21,13 @@ extension HTTPClient {
         let tls = tls
         let deadline = NIODeadline.now() + timeout
         let handshakeDone = url.isEncrypted ? eventLoop.makePromise(of: Void.self) : nil
-        let bootstrap = options(ClientBootstrap(group: eventLoop).connectTimeout(timeout)).channelInitializer { channel in
+        let bootstrap = options(ClientBootstrap(group: eventLoop).connectTimeout(timeout)).channelInitializer {
+            channel in
             channel.eventLoop.makeCompletedFuture {
                 let pipeline = channel.pipeline.syncOperations
                 if let handshakeDone {
-                    try tls.addClientHandlers(to: pipeline, host: serverName ?? url.serverName, protocols: isHTTP2 ? ["h2"] : [])
+                    try tls.addClientHandlers(
+                        to: pipeline, host: serverName ?? url.serverName, protocols: isHTTP2 ? ["h2"] : [])
                     try pipeline.addHandler(TLSHandshakeWaiter(handshakeDone, until: deadline))
                 }
                 if !isHTTP2 { try pipeline.addHTTPClientHandlers() }

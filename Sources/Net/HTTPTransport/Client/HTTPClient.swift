@@ -22,7 +22,9 @@ package struct HTTPClient: Sendable {
     }
 
     /// Returns a copy that uses another TLS policy.
-    package func with(_ tls: TLSPolicy) -> HTTPClient { HTTPClient(eventLoop: eventLoop, tls: tls, localAddress: localAddress) }
+    package func with(_ tls: TLSPolicy) -> HTTPClient {
+        HTTPClient(eventLoop: eventLoop, tls: tls, localAddress: localAddress)
+    }
 
     /// Returns a copy that requires this name in the server's certificate; nil means the host of the URL.
     package func with(serverName: String?) -> HTTPClient {
@@ -50,8 +52,8 @@ package struct HTTPClient: Sendable {
         }
     }
 
-    /// Sends a request and streams the response to `consume`. The connection stays open while `consume` runs. A slow consumer
-    /// applies backpressure to the server, so memory is bounded for any body length.
+    /// Sends a request and streams the response to `consume`. The connection stays open while `consume` runs. A slow
+    /// consumer applies backpressure to the server, so memory is bounded for any body length.
     ///
     /// - Throws: `HTTPClientError`, `CancellationError`, or the error of `consume`.
     package func withResponse<Result: Sendable>(
@@ -61,8 +63,8 @@ package struct HTTPClient: Sendable {
         let start = NIODeadline.now()
         let channel = try await connect(request, start: start)
         return try await channel.executeThenClose { inbound, outbound in
-            // A server may respond and close before it has read the whole request, which fails only the write. The read side
-            // always reports the cause, so write errors are ignored.
+            // A server may respond and close before it has read the whole request, which fails only the write. The read
+            // side always reports the cause, so write errors are ignored.
             try? await outbound.write(contentsOf: Self.parts(of: request))
             var iterator = inbound.makeAsyncIterator()
             guard case .head(let head)? = try await iterator.next() else {

@@ -1,5 +1,5 @@
-/// The reason a request got no response. The descriptions follow Go's `net` and `net/http`, which users and scripts of etcdctl
-/// know.
+/// The reason a request got no response. The descriptions follow Go's `net` and `net/http`, which users and scripts of
+/// etcdctl know.
 package enum HTTPClientError: Error, Equatable, Sendable, CustomStringConvertible {
     /// The deadline that expired.
     package enum Phase: Equatable, Sendable {

@@ -2,8 +2,9 @@ import GoCompat
 
 /// A server address and a request target.
 ///
-/// Accepts `http://host[:port][/path][?query]`, with IPv6 addresses in brackets, and `unix://` followed by a socket path. The
-/// path takes the rest of the string, so set the target with `with(target:)`. `https://` and `unixs://` are the TLS variants.
+/// Accepts `http://host[:port][/path][?query]`, with IPv6 addresses in brackets, and `unix://` followed by a socket
+/// path. The path takes the rest of the string, so set the target with `with(target:)`. `https://` and `unixs://` are
+/// the TLS variants.
 package struct HTTPURL: Equatable, Sendable {
     package enum Address: Equatable, Sendable {
         /// A name or an address without brackets, and a port in 0...65535.
@@ -60,7 +61,8 @@ package struct HTTPURL: Equatable, Sendable {
     /// Returns the URL with `text` appended to the target. The text must already be percent-encoded.
     package func appending(_ text: String) -> HTTPURL { with(target: target + text) }
 
-    /// Routes the request through an HTTP proxy: in absolute form (RFC 9112 §3.2.2), or through a CONNECT tunnel if it uses TLS.
+    /// Routes the request through an HTTP proxy: in absolute form (RFC 9112 §3.2.2), or through a CONNECT tunnel if it
+    /// uses TLS.
     ///
     /// - Throws: `malformedURL` if both the URL and the proxy use TLS.
     package func through(_ proxy: HTTPURL) throws(HTTPClientError) -> HTTPURL {

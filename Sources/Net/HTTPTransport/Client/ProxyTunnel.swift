@@ -1,7 +1,7 @@
 import NIOCore
 
-/// Opens a CONNECT tunnel through an HTTP proxy (RFC 9110 §9.3.6). It must be the first handler: it withholds `channelActive`
-/// until the tunnel is open, and then removes itself.
+/// Opens a CONNECT tunnel through an HTTP proxy (RFC 9110 §9.3.6). It must be the first handler: it withholds
+/// `channelActive` until the tunnel is open, and then removes itself.
 final class ProxyTunnel: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -41,10 +41,14 @@ final class ProxyTunnel: ChannelInboundHandler, RemovableChannelHandler {
         }
         let line = String(decoding: response.readableBytesView.prefix { $0 != UInt8(ascii: "\r") }, as: UTF8.self)
         let statusLineParts = line.split(separator: " ", maxSplits: 2)
-        guard statusLineParts.count >= 2, statusLineParts[0].hasPrefix("HTTP/1."), let status = UInt16(statusLineParts[1]) else {
+        guard statusLineParts.count >= 2, statusLineParts[0].hasPrefix("HTTP/1."),
+            let status = UInt16(statusLineParts[1])
+        else {
             return failTunnel("malformed HTTP response", context)
         }
-        guard (200..<300).contains(status) else { return failTunnel(statusLineParts.dropFirst().joined(separator: " "), context) }
+        guard (200..<300).contains(status) else {
+            return failTunnel(statusLineParts.dropFirst().joined(separator: " "), context)
+        }
         isFinished = true
         timer?.cancel()
         response.moveReaderIndex(to: end)
@@ -62,7 +66,9 @@ final class ProxyTunnel: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     private func failTunnel(_ reason: String, _ context: ChannelHandlerContext) {
-        fail(.connectFailed(address: target.description, reason: "the proxy \(proxy) did not open a tunnel: \(reason)"), context)
+        fail(
+            .connectFailed(address: target.description, reason: "the proxy \(proxy) did not open a tunnel: \(reason)"),
+            context)
     }
 
     private func fail(_ error: HTTPClientError, _ context: ChannelHandlerContext) {

@@ -5,8 +5,9 @@ import NIOPosix
 import NIOTLS
 import TLS
 
-/// Enforces the deadlines of a response and converts every failure into one `HTTPClientError`: a timeout, an early close, a
-/// broken connection or invalid HTTP. It follows the decoder in the pipeline, so the reader receives its error.
+/// Enforces the deadlines of a response and converts every failure into one `HTTPClientError`: a timeout, an early
+/// close, a broken connection or invalid HTTP. It follows the decoder in the pipeline, so the reader receives its
+/// error.
 final class ResponseDeadlines: ChannelInboundHandler {
     typealias InboundIn = HTTPClientResponsePart
     typealias InboundOut = HTTPClientResponsePart
@@ -60,13 +61,17 @@ final class ResponseDeadlines: ChannelInboundHandler {
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        fail(state == .handshaking ? handshakeError("EOF") : .closedEarly(headReceived: state == .inBody), context: context)
+        fail(
+            state == .handshaking ? handshakeError("EOF") : .closedEarly(headReceived: state == .inBody),
+            context: context)
         context.fireChannelInactive()
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         if let error = error as? HTTPClientError { return fail(error, context: context) }
-        if state == .handshaking, let reason = TLSErrorText.text(error) { return fail(handshakeError(reason), context: context) }
+        if state == .handshaking, let reason = TLSErrorText.text(error) {
+            return fail(handshakeError(reason), context: context)
+        }
         fail(HTTPClientError(reading: error, headReceived: state == .inBody), context: context)
     }
 
@@ -115,7 +120,9 @@ extension HTTPClientError {
         case let error as HTTPParserError: self = .malformed(reason: String(describing: error))
         case let error as IOError: self = .connectionBroken(reason: "read: \(Self.text(ofErrno: error.errnoCode))")
         default:
-            self = TLSErrorText.text(error).map { .connectionBroken(reason: $0) } ?? .malformed(reason: String(describing: error))
+            self =
+                TLSErrorText.text(error).map { .connectionBroken(reason: $0) }
+                ?? .malformed(reason: String(describing: error))
         }
     }
 

@@ -2,8 +2,8 @@ import NIOCore
 
 /// The transport below an `HTTPExchange`: an HTTP/1.1 connection, or one stream of an HTTP/2 connection.
 ///
-/// The carrier decodes the request and passes it to the exchange, which decides about admission and calls the responder. The
-/// exchange passes the response back, and the carrier frames it. Confined to the listener's event loop.
+/// The carrier decodes the request and passes it to the exchange, which decides about admission and calls the
+/// responder. The exchange passes the response back, and the carrier frames it. Confined to the listener's event loop.
 package protocol HTTPCarrier: AnyObject {
     var account: MemoryAccount { get }
     /// See `HTTPExchange.responderState`.

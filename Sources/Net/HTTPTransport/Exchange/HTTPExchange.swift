@@ -14,13 +14,14 @@ extension HTTPResponder {
 
 /// One request and its response, over HTTP/1.1 or HTTP/2.
 ///
-/// The exchange collects the body within the memory budget, and then passes the request to the responder. Once the response is
-/// complete or the client has gone, all methods do nothing. Confined to the listener's event loop.
+/// The exchange collects the body within the memory budget, and then passes the request to the responder. Once the
+/// response is complete or the client has gone, all methods do nothing. Confined to the listener's event loop.
 package final class HTTPExchange {
     private enum State {
         /// The body is arriving, or waits for memory. The responder has not seen the request yet.
         case receiving(PartialRequest)
-        /// The responder has the request. A GET is kept, so that its response need not be kept while it waits for memory.
+        /// The responder has the request. A GET is kept, so that its response need not be kept while it waits for
+        /// memory.
         case responding(repeatable: HTTPRequest?)
         /// The head of the response is written.
         case streaming(hasLength: Bool)
@@ -34,7 +35,8 @@ package final class HTTPExchange {
     private var commonFields: HTTPFieldList = []
     private var closeHandler: (() -> Void)?
     private var inputClosedHandler: (() -> Void)?
-    /// The memory of the request in service, as far as it has no reservation and is not part of the carrier's fixed cost.
+    /// The memory of the request in service, as far as it has no reservation and is not part of the carrier's fixed
+    /// cost.
     private var requestBytes = 0
     /// See `chargeInput`.
     private(set) var responderBytes = 0
@@ -78,8 +80,8 @@ package final class HTTPExchange {
         if isOpen { commonFields = fields }
     }
 
-    /// Sends a complete response. While memory is short, a large one without a reservation may be discarded: a GET is then
-    /// passed to the responder again later, and another request gets a 503.
+    /// Sends a complete response. While memory is short, a large one without a reservation may be discarded: a GET is
+    /// then passed to the responder again later, and another request gets a 503.
     ///
     /// - Parameters:
     ///   - type: Nil omits `Content-Type`.
@@ -90,7 +92,8 @@ package final class HTTPExchange {
         _ status: HTTPStatus, _ type: HTTPContentType?, body: ByteBuffer = ByteBuffer(), fields: HTTPFieldList = [],
         sent: (() -> Void)? = nil
     ) {
-        guard case .responding(let repeatable) = state, admitResponse(bytes: body.readableBytes, orRepeat: repeatable) else {
+        guard case .responding(let repeatable) = state, admitResponse(bytes: body.readableBytes, orRepeat: repeatable)
+        else {
             sent?()
             return
         }
@@ -106,7 +109,8 @@ package final class HTTPExchange {
         respond(status, type, body: body)
     }
 
-    /// Starts a streamed response by writing its head. `onClose` fires if the client disconnects before the stream ends.
+    /// Starts a streamed response by writing its head. `onClose` fires if the client disconnects before the stream
+    /// ends.
     ///
     /// - Parameters:
     ///   - type: Nil if `fields` has the content type.
@@ -123,10 +127,11 @@ package final class HTTPExchange {
         if isInputClosed { handleInputClosed() }
     }
 
-    /// Adds a chunk to the stream. It is sent with the next `flush` or `endStream`. Many streams may share one large chunk.
+    /// Adds a chunk to the stream. It is sent with the next `flush` or `endStream`. Many streams may share one large
+    /// chunk.
     ///
-    /// - Returns: False if the client has left too many bytes unread (`HTTPServerLimits.maxUnsentStreamBytes`). The exchange is
-    ///   then aborted, so that the client does not miss data silently.
+    /// - Returns: False if the client has left too many bytes unread (`HTTPServerLimits.maxUnsentStreamBytes`). The
+    ///   exchange is then aborted, so that the client does not miss data silently.
     @discardableResult
     package func push(_ chunk: ByteBuffer) -> Bool {
         guard case .streaming = state else { return false }
@@ -144,9 +149,11 @@ package final class HTTPExchange {
         return true
     }
 
-    /// Writes and flushes a non-empty part of the body. `sent` receives true once the socket has accepted it, or false if the
-    /// client has gone. Waiting for `sent` before the next part provides backpressure.
-    package func send(_ data: ByteBuffer, sent: @escaping @Sendable (Bool) -> Void) { send([OutputPiece(data)], sent: sent) }
+    /// Writes and flushes a non-empty part of the body. `sent` receives true once the socket has accepted it, or false
+    /// if the client has gone. Waiting for `sent` before the next part provides backpressure.
+    package func send(_ data: ByteBuffer, sent: @escaping @Sendable (Bool) -> Void) {
+        send([OutputPiece(data)], sent: sent)
+    }
 
     /// The same for a part that consists of several pieces.
     package func send(_ data: [OutputPiece], sent: @escaping @Sendable (Bool) -> Void) {
@@ -173,8 +180,8 @@ package final class HTTPExchange {
         if isOpen { closeHandler = body }
     }
 
-    /// Calls `body` once if the client half-closes, or already has, before the response is complete. Most such clients have
-    /// gone, though some still read, so work that has not started yet may be skipped.
+    /// Calls `body` once if the client half-closes, or already has, before the response is complete. Most such clients
+    /// have gone, though some still read, so work that has not started yet may be skipped.
     package func onInputClosed(_ body: @escaping () -> Void) {
         guard isOpen else { return }
         inputClosedHandler = body
@@ -209,7 +216,8 @@ package final class HTTPExchange {
 
     // MARK: For the carrier
 
-    /// Whether the exchange takes more of the body now. If not, the client should be made to wait, as on a slow network.
+    /// Whether the exchange takes more of the body now. If not, the client should be made to wait, as on a slow
+    /// network.
     package var wantsBody: Bool {
         if case .receiving = state { !account.isWaiting(for: .request) } else { false }
     }
@@ -248,7 +256,8 @@ package final class HTTPExchange {
         dispatchIfAdmitted(partial)
     }
 
-    /// A client that half-closes after its request still gets the response. A watcher that does so counts as disconnected.
+    /// A client that half-closes after its request still gets the response. A watcher that does so counts as
+    /// disconnected.
     func handleInputClosed() {
         switch state {
         case .responding: schedule(inputClosedHandler.take())
@@ -367,8 +376,8 @@ package final class HTTPExchange {
         responderBytes = 0
     }
 
-    /// Runs a callback of the responder in a later event-loop tick. A write can close the connection at once, and the callback
-    /// must not re-enter the writer.
+    /// Runs a callback of the responder in a later event-loop tick. A write can close the connection at once, and the
+    /// callback must not re-enter the writer.
     private func schedule(_ callback: (() -> Void)?) {
         if let callback { eventLoop.assumeIsolated().execute(callback) }
     }

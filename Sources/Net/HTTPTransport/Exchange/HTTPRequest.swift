@@ -51,8 +51,8 @@ package struct HTTPRequest {
     /// The client's address, such as `127.0.0.1:1234`; `@` for a Unix domain socket.
     package var remoteAddress: [UInt8] = []
     package var isEncrypted = false
-    /// The common name of the verified client certificate; empty if there is none, none is required, or a web page sent the
-    /// request. It may belong to a proxy.
+    /// The common name of the verified client certificate; empty if there is none, none is required, or a web page sent
+    /// the request. It may belong to a proxy.
     package var connectionCommonName: [UInt8] = []
     private let head: Head
 
@@ -75,8 +75,8 @@ package struct HTTPRequest {
 
     var headBytes: Int { head.bytes }
 
-    /// The common name that identifies the sender of this request. Empty for a forwarded request, whose certificate is the
-    /// proxy's.
+    /// The common name that identifies the sender of this request. Empty for a forwarded request, whose certificate is
+    /// the proxy's.
     package var commonName: [UInt8] {
         guard !connectionCommonName.isEmpty else { return [] }
         let isForwarded = ["x-forwarded-for", "forwarded", "via"].contains { !values(of: $0).isEmpty }
@@ -124,7 +124,8 @@ package struct HTTPRequest {
 /// The header fields that responders look up for most requests.
 package enum HTTPField: Sendable {
     case host, contentType, origin, authorization
-    /// `Sec-Fetch-Site`, which browsers also send where they omit `Origin`. It is `none` if the user, not a page, asked.
+    /// `Sec-Fetch-Site`, which browsers also send where they omit `Origin`. It is `none` if the user, not a page,
+    /// asked.
     case fetchSite
     /// `Grpc-Metadata-hasleader`, which etcd's gRPC gateway forwards as metadata.
     case hasLeader
@@ -141,7 +142,8 @@ package enum HTTPField: Sendable {
         case .authorization: name.equalsIgnoringCase("authorization")
         case .fetchSite: name.equalsIgnoringCase("sec-fetch-site")
         case .hasLeader: name.equalsIgnoringCase("grpc-metadata-hasleader")
-        case .token: name.equalsIgnoringCase("grpc-metadata-token") || name.equalsIgnoringCase("grpc-metadata-authorization")
+        case .token:
+            name.equalsIgnoringCase("grpc-metadata-token") || name.equalsIgnoringCase("grpc-metadata-authorization")
         case .clientAPIVersion: name.equalsIgnoringCase("grpc-metadata-client-api-version")
         }
     }

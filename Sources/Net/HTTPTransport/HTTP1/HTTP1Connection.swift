@@ -2,8 +2,8 @@ import NIOCore
 
 /// One HTTP/1.1 server connection (RFC 9112). It carries one `HTTPExchange` at a time.
 ///
-/// Pipelined requests wait in `input`, also while earlier responses are unread, and above a limit the socket is no longer read.
-/// Confined to the listener's event loop.
+/// Pipelined requests wait in `input`, also while earlier responses are unread, and above a limit the socket is no
+/// longer read. Confined to the listener's event loop.
 final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCarrier {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -26,7 +26,8 @@ final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCa
     private enum Sequel {
         case nextRequest
         case close
-        /// The client may still be sending. Closing with unread input would send a reset, which can destroy the response.
+        /// The client may still be sending. Closing with unread input would send a reset, which can destroy the
+        /// response.
         case linger
     }
 
@@ -54,7 +55,8 @@ final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCa
     private var isAwaitingTimeSlice = false
     private var isReadDeferred = false
 
-    /// Bounds the work and the output that the handlers of another protocol produce between two checks for backpressure.
+    /// Bounds the work and the output that the handlers of another protocol produce between two checks for
+    /// backpressure.
     private static let maxForwardBytes = 4 << 10
 
     init(listener: Listener, account: MemoryAccount, tlsSession: TLSSessionInfo?, tlsWriteBuffer: TLSWriteBuffer?) {
@@ -62,7 +64,8 @@ final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCa
         self.account = account
         self.tlsSession = tlsSession
         writer = ResponseWriter(account: account, tlsWriteBuffer: tlsWriteBuffer)
-        decoder = RequestDecoder(maxHeadBytes: listener.limits.maxHeadBytes, maxHeadFields: listener.limits.maxHeadFields)
+        decoder = RequestDecoder(
+            maxHeadBytes: listener.limits.maxHeadBytes, maxHeadFields: listener.limits.maxHeadFields)
         state = .idle(deadline: listener.second + listener.limits.headTimeoutSeconds)
     }
 
@@ -144,7 +147,9 @@ final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCa
     func flush(context: ChannelHandlerContext) { flush() }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        guard case .some(.inputClosed) = event as? ChannelEvent else { return context.fireUserInboundEventTriggered(event) }
+        guard case .some(.inputClosed) = event as? ChannelEvent else {
+            return context.fireUserInboundEventTriggered(event)
+        }
         isInputClosed = true
         if case .lingering = state { return close() }
         currentExchange?.handleInputClosed()
@@ -198,8 +203,8 @@ final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCa
         }
     }
 
-    /// Defers `process` to a later event-loop tick. The caller may be sending many responses, and the next request of this
-    /// connection must not re-enter the responder.
+    /// Defers `process` to a later event-loop tick. The caller may be sending many responses, and the next request of
+    /// this connection must not re-enter the responder.
     private func processSoonIfNeeded() {
         guard input.readableBytes > 0 || isReadDeferred || isInputClosed else { return }
         listener.loop.assumeIsolated().execute(process)
@@ -231,7 +236,9 @@ final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCa
             return exchange.wantsBody && decodeNextPart(context)
         case .upgraded(_, let isPaused):
             let count = min(input.readableBytes, Self.maxForwardBytes)
-            guard !isPaused, count > 0, writer.isWritable, let bytes = input.readSlice(length: count) else { return false }
+            guard !isPaused, count > 0, writer.isWritable, let bytes = input.readSlice(length: count) else {
+                return false
+            }
             context.fireChannelRead(wrapInboundOut(bytes))
             return true
         case .lingering, .closed:
@@ -365,8 +372,8 @@ final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCa
 
     // MARK: Backpressure and memory
 
-    /// Whether unsent output has exceeded the high watermark. The next request then waits until all of it is sent, because only
-    /// then does the channel become writable again.
+    /// Whether unsent output has exceeded the high watermark. The next request then waits until all of it is sent,
+    /// because only then does the channel become writable again.
     private var isBlockedOnWrites: Bool {
         guard isIdle, !writer.isWritable else { return false }
         // The backlog may consist only of writes that have not been flushed yet.
@@ -377,7 +384,9 @@ final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCa
     /// Whether to stop reading from the socket, because enough input is buffered or a body is waiting for memory.
     private var shouldDeferRead: Bool {
         if account.isWaiting(for: .request) { return true }
-        if currentExchange?.isOpen == true || isAwaitingTimeSlice { return input.readableBytes > account.connection.allowance }
+        if currentExchange?.isOpen == true || isAwaitingTimeSlice {
+            return input.readableBytes > account.connection.allowance
+        }
         return input.readableBytes > 0 && isBlockedOnWrites
     }
 
@@ -451,7 +460,8 @@ final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCa
         flush()
     }
 
-    /// Closes the connection. In the middle of a response no close_notify is sent, so that the client can detect the truncation.
+    /// Closes the connection. In the middle of a response no close_notify is sent, so that the client can detect the
+    /// truncation.
     func close() {
         guard tlsSession != nil, isIdle, unsentBytes == 0 else { return closeImmediately() }
         state = .lingering(deadline: listener.second + HTTPServerLimits.lingerSeconds)

@@ -13,9 +13,9 @@ enum HTTPRequestError: Error {
 
 /// Decodes HTTP/1.1 requests with NIOHTTP1, one request at a time.
 ///
-/// NIOHTTP1's decoder parses all the input that it is given, and ignores what follows a request for an upgrade, such as the
-/// `Upgrade: h2c` of Java's client. So each request gets a decoder of its own, and no byte beyond its end. Pipelined requests
-/// stay in the connection's buffer, where they are counted, until their turn.
+/// NIOHTTP1's decoder parses all the input that it is given, and ignores what follows a request for an upgrade, such as
+/// the `Upgrade: h2c` of Java's client. So each request gets a decoder of its own, and no byte beyond its end.
+/// Pipelined requests stay in the connection's buffer, where they are counted, until their turn.
 ///
 /// That decoder passes its results to the next handler of the pipeline, so this handler must follow the connection.
 final class RequestDecoder: ChannelInboundHandler {
@@ -102,10 +102,15 @@ final class RequestDecoder: ChannelInboundHandler {
     }
 
     /// Consumes the bytes up to and including the first empty line. An incomplete head stays in the buffer.
-    private func readHead(from input: inout ByteBuffer, after searchedBytes: Int) throws(HTTPRequestError) -> ByteBuffer? {
+    private func readHead(from input: inout ByteBuffer, after searchedBytes: Int) throws(HTTPRequestError)
+        -> ByteBuffer?
+    {
         // A client may send an extra empty line after a body (RFC 9112 §2.2).
-        while searchedBytes == 0, let first = input.getInteger(at: input.readerIndex, as: UInt8.self), !Token.contains(first) {
-            // No method starts with another byte. It is usually a TLS client, which would otherwise wait until the deadline.
+        while searchedBytes == 0, let first = input.getInteger(at: input.readerIndex, as: UInt8.self),
+            !Token.contains(first)
+        {
+            // No method starts with another byte. It is usually a TLS client, which would otherwise wait until the
+            // deadline.
             guard first == Self.lineFeed || first == Self.carriageReturn else { throw .malformed }
             input.moveReaderIndex(forwardBy: 1)
         }
@@ -126,7 +131,9 @@ final class RequestDecoder: ChannelInboundHandler {
         return nil
     }
 
-    private func decodeHead(_ bytes: ByteBuffer, _ context: ChannelHandlerContext) throws(HTTPRequestError) -> RequestHead {
+    private func decodeHead(_ bytes: ByteBuffer, _ context: ChannelHandlerContext) throws(HTTPRequestError)
+        -> RequestHead
+    {
         var error = beginRequest(with: bytes, context)
         var method: String?
         if parts.isEmpty, error == .malformed, let strict = StrictHead(bytes) {

@@ -60,7 +60,8 @@ struct StrictHead {
     init?(_ head: ByteBuffer) {
         var rest = head
         let space = UInt8(ascii: " ")
-        guard let length = rest.readableBytesUInt8Span.firstIndex(space, from: 0), let method = rest.readString(length: length),
+        guard let length = rest.readableBytesUInt8Span.firstIndex(space, from: 0),
+            let method = rest.readString(length: length),
             method.utf8.allSatisfy(Token.contains), let requestLine = Self.readLine(from: &rest)
         else { return nil }
         self.method = method

@@ -1,6 +1,7 @@
 import NIOCore
 
-/// The output of an HTTP/1.1 connection: frames responses (RFC 9112 §4 to §7), and tracks what the socket has not accepted yet.
+/// The output of an HTTP/1.1 connection: frames responses (RFC 9112 §4 to §7), and tracks what the socket has not
+/// accepted yet.
 ///
 /// Confined to the event loop.
 final class ResponseWriter {
@@ -163,7 +164,8 @@ final class ResponseWriter {
     ///
     /// - Parameter exactly: Asks the channel even if it is writable and no backlog is known.
     func updatePendingWrites(exactly: Bool, second: Int) {
-        guard !pendingWrites.isEmpty || pendingWrites.unsentBytes > 0, exactly || pendingWrites.needsUpdate || !isWritable
+        guard !pendingWrites.isEmpty || pendingWrites.unsentBytes > 0,
+            exactly || pendingWrites.needsUpdate || !isWritable
         else { return }
         // The query fails only for a closed channel, which counts as zero.
         let buffered = (try? context?.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0

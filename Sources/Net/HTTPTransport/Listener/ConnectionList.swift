@@ -2,7 +2,8 @@ import NIOCore
 
 /// A connection that a full port may close to admit a new one.
 package protocol EvictableConnection: AnyObject {
-    /// Nil while a request is in progress, and once the client has proved an identity. Such a connection is never evicted.
+    /// Nil while a request is in progress, and once the client has proved an identity. Such a connection is never
+    /// evicted.
     var idleSince: NIODeadline? { get }
 }
 

@@ -6,7 +6,8 @@ import NIOPosix
 extension Listener {
     func bindChannel(to address: Address, _ security: PortSecurity) -> EventLoopFuture<any Channel> {
         switch address {
-        case .unix(let path): return bootstrap(security).bind(unixDomainSocketPath: path, cleanupExistingSocketFile: true)
+        case .unix(let path):
+            return bootstrap(security).bind(unixDomainSocketPath: path, cleanupExistingSocketFile: true)
         case .tcp(let host, let port) where Self.isWildcardAddress(host):
             let listener = NIOLoopBound(self, eventLoop: loop)
             return ServerBootstrap.bindDualStack(port: port, on: loop) { listener.value.tcpBootstrap(security) }
@@ -37,7 +38,8 @@ extension Listener {
                 }
             }
             .childChannelOption(.allowRemoteHalfClosure, value: true)
-            // Each read is up to 64 KiB and happens before the connection can apply backpressure. SwiftNIO's default is four.
+            // Each read is up to 64 KiB and happens before the connection can apply backpressure. SwiftNIO's default is
+            // four.
             .childChannelOption(.maxMessagesPerRead, value: 2)
             // With a low watermark of 1, the channel becomes writable again only when everything is sent.
             .childChannelOption(.writeBufferWaterMark, value: .init(low: 1, high: HTTPServerLimits.writeHighWatermark))
@@ -56,14 +58,15 @@ extension ServerBootstrap {
     ) -> EventLoopFuture<any Channel> {
         let ipv6Only = ChannelOptions.Types.SocketOption(level: .ipv6, name: .ipv6_v6only)
         return make().serverChannelOption(ipv6Only, value: 0).bind(toHost: "::", port: port).flatMapError { error in
-            let isIPv6Unavailable = [EAFNOSUPPORT, EPROTONOSUPPORT, EADDRNOTAVAIL].contains((error as? IOError)?.errnoCode)
+            let isIPv6Unavailable = [EAFNOSUPPORT, EPROTONOSUPPORT, EADDRNOTAVAIL].contains(
+                (error as? IOError)?.errnoCode)
             guard isIPv6Unavailable else { return loop.makeFailedFuture(error) }
             return make().bind(toHost: "0.0.0.0", port: port)
         }
     }
 
-    /// Binds without resolving an IP literal. The system resolver returns no IPv6 results if only the loopback interface has an
-    /// IPv6 address, as in most containers.
+    /// Binds without resolving an IP literal. The system resolver returns no IPv6 results if only the loopback
+    /// interface has an IPv6 address, as in most containers.
     package func bind(toHost host: String, port: Int) -> EventLoopFuture<any Channel> {
         if let address = try? SocketAddress(ipAddress: host, port: port) {
             bind(to: address)
@@ -72,8 +75,8 @@ extension ServerBootstrap {
         }
     }
 
-    /// TCP keep-alive detects a client that vanished, for example after a power loss, within about 150 seconds. An idle watch has
-    /// no writes that would detect it.
+    /// TCP keep-alive detects a client that vanished, for example after a power loss, within about 150 seconds. An idle
+    /// watch has no writes that would detect it.
     fileprivate var withTCPOptions: ServerBootstrap {
         childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
             .childChannelOption(.socketOption(.so_keepalive), value: 1)
@@ -88,10 +91,11 @@ extension NIOBSDSocket.Option {
     package static let notSentLowWater = NIOBSDSocket.Option(rawValue: 25)
 }
 
-/// Pauses accepting for one second when the system runs out of a resource, usually file descriptors. The listening socket stays
-/// readable, so retrying at once would spin the event loop.
+/// Pauses accepting for one second when the system runs out of a resource, usually file descriptors. The listening
+/// socket stays readable, so retrying at once would spin the event loop.
 ///
-/// Intercepting `read` would not work: NIO issues the next one only after a successful accept, and keeps retrying until then.
+/// Intercepting `read` would not work: NIO issues the next one only after a successful accept, and keeps retrying until
+/// then.
 private final class AcceptBackoff: ChannelInboundHandler {
     typealias InboundIn = any Channel
 

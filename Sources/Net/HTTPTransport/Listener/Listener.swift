@@ -6,8 +6,9 @@ import TLS
 
 /// Accepts client connections on any number of addresses and enforces their limits and deadlines.
 ///
-/// Sockets, parsing and the responder all run on one event loop. One task per second checks the deadlines of all connections, so
-/// connections need no timers. A `ListenerGroup` spreads a port over several loops. Confined to `loop`, except for `init`.
+/// Sockets, parsing and the responder all run on one event loop. One task per second checks the deadlines of all
+/// connections, so connections need no timers. A `ListenerGroup` spreads a port over several loops. Confined to `loop`,
+/// except for `init`.
 package final class Listener {
     package enum Address: Sendable, Equatable {
         case tcp(host: String, port: Int)
@@ -25,14 +26,15 @@ package final class Listener {
     package private(set) var rejectedConnectionsTotal: UInt64 = 0
     /// Called when a connection is rejected or evicted because of the limit, at most once every ten minutes.
     package var onConnectionLimitReached: (() -> Void)?
-    /// Called when a TLS connection is rejected, at most once per second. `others` counts the rejections suppressed since the
-    /// last call.
+    /// Called when a TLS connection is rejected, at most once per second. `others` counts the rejections suppressed
+    /// since the last call.
     package var onHandshakeRejected: ((_ address: String, _ reason: String, _ others: Int) -> Void)?
     package var connectionCount: Int { connections.count + sniffedConnections.count + handshakes.inProgress.count }
     package var handshakesInProgress: Int { handshakes.inProgress.count }
     /// TLS connections rejected since the start.
     package var rejectedHandshakesTotal: UInt64 { handshakes.rejectedTotal }
-    /// A protocol that shares the port with HTTP/1.1; nil disables protocol sniffing. A change affects only new connections.
+    /// A protocol that shares the port with HTTP/1.1; nil disables protocol sniffing. A change affects only new
+    /// connections.
     package var secondaryProtocol: SecondaryProtocol?
 
     /// Is given the handling of each read from a socket, and must run it. Only a listener in a group calls it.
@@ -40,8 +42,8 @@ package final class Listener {
 
     private(set) var group: ListenerGroup?
     let responder: any HTTPResponder
-    /// Whole seconds since the listener was created, as of the last tick. The current second is partly over, so a timeout expires
-    /// only when this value exceeds its start plus its length. No client gets less time than the limit.
+    /// Whole seconds since the listener was created, as of the last tick. The current second is partly over, so a
+    /// timeout expires only when this value exceeds its start plus its length. No client gets less time than the limit.
     package private(set) var second = 0
     package private(set) var isDraining = false
     /// The value of the `Date` field, as of the last tick.
@@ -49,7 +51,8 @@ package final class Listener {
 
     private var start = NIODeadline.now()
     private var connections = ConnectionList<HTTP1Connection>()
-    /// On a port with two protocols: connections that wait for their first bytes, and connections of the secondary protocol.
+    /// On a port with two protocols: connections that wait for their first bytes, and connections of the secondary
+    /// protocol.
     private var sniffedConnections = ConnectionList<ProtocolSniffer>()
     private var handshakes = TLSHandshakeTracker<TLSNegotiator>()
     private(set) lazy var handshakePermits = {
@@ -64,7 +67,9 @@ package final class Listener {
     private static let limitReportIntervalSeconds = 600
 
     /// - Parameter budget: The budget shared with the other listeners of the process; nil creates a new one.
-    package init(responder: any HTTPResponder, limits: HTTPServerLimits, loop: any EventLoop, budget: MemoryBudget? = nil) {
+    package init(
+        responder: any HTTPResponder, limits: HTTPServerLimits, loop: any EventLoop, budget: MemoryBudget? = nil
+    ) {
         self.responder = responder
         self.limits = limits
         self.loop = loop
@@ -72,7 +77,8 @@ package final class Listener {
         self.budget = budget ?? MemoryBudget(maxBytes: limits.maxBufferedBytes)
     }
 
-    /// Takes the connections that `group` assigns to this loop. Each of its loops needs a listener before one of them binds.
+    /// Takes the connections that `group` assigns to this loop. Each of its loops needs a listener before one of them
+    /// binds.
     package func join(_ group: ListenerGroup) {
         self.group = group
         group.add(self)
@@ -95,7 +101,9 @@ package final class Listener {
     /// Adopts a new connection. On a full port it takes the place of the oldest idle connection without an identity.
     func accept(_ channel: any Channel, _ security: PortSecurity) -> EventLoopFuture<Void> {
         let count = group?.count(channel) ?? connectionCount + 1
-        if count <= limits.maxConnections || isDraining { return loop.makeCompletedFuture { try adopt(channel, security) } }
+        if count <= limits.maxConnections || isDraining {
+            return loop.makeCompletedFuture { try adopt(channel, security) }
+        }
         reportConnectionLimit()
         let listener = NIOLoopBound(self, eventLoop: loop)
         let eviction = group?.evictOldestIdle(on: loop) ?? loop.makeSucceededFuture(evictOldestIdle())
@@ -167,7 +175,8 @@ package final class Listener {
         for negotiator in handshakes.inProgress.all { negotiator.close() }
     }
 
-    /// Closes the HTTP/1 connections that clients keep between requests: idle ones now, and busy ones after their response.
+    /// Closes the HTTP/1 connections that clients keep between requests: idle ones now, and busy ones after their
+    /// response.
     package func drainKeptConnections() {
         for connection in connections.all where connection.isReused { connection.drain() }
     }
@@ -210,9 +219,9 @@ package final class Listener {
 
     /// Closes `oldestIdle`. Returns false if there is none.
     ///
-    /// The evicted connection must stop counting immediately. One that is closed in the tick in which it was accepted would
-    /// otherwise stay listed until the next tick and block all others accepted in this one. One that is sent close_notify would
-    /// stay until it replies.
+    /// The evicted connection must stop counting immediately. One that is closed in the tick in which it was accepted
+    /// would otherwise stay listed until the next tick and block all others accepted in this one. One that is sent
+    /// close_notify would stay until it replies.
     func evictOldestIdle() -> Bool {
         switch oldestIdle {
         case let negotiator as TLSNegotiator:

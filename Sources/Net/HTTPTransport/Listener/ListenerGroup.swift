@@ -1,8 +1,8 @@
 import NIOCore
 import Synchronization
 
-/// The listeners that serve one port from several event loops, one on each. Connections are assigned to the loops in turn when
-/// they are accepted, and the limits apply to all of them together.
+/// The listeners that serve one port from several event loops, one on each. Connections are assigned to the loops in
+/// turn when they are accepted, and the limits apply to all of them together.
 package final class ListenerGroup: Sendable {
     let loops: any EventLoopGroup
     let loopCount: Int
@@ -29,10 +29,13 @@ package final class ListenerGroup: Sendable {
         return connectionCount.add(1, ordering: .relaxed).newValue
     }
 
-    /// Closes the oldest idle connection of all loops, because a client can leave all of its own on one. False if there is none.
+    /// Closes the oldest idle connection of all loops, because a client can leave all of its own on one. False if there
+    /// is none.
     func evictOldestIdle(on loop: any EventLoop) -> EventLoopFuture<Bool> {
         let all = listeners.withLock { $0 }
-        let times = all.map { listener in listener.eventLoop.submit { listener.value.oldestIdle?.idleSince ?? .distantFuture } }
+        let times = all.map { listener in
+            listener.eventLoop.submit { listener.value.oldestIdle?.idleSince ?? .distantFuture }
+        }
         return EventLoopFuture.whenAllSucceed(times, on: loop).flatMap { times in
             guard let (listener, time) = zip(all, times).min(by: { $0.1 < $1.1 }), time != .distantFuture else {
                 return loop.makeSucceededFuture(false)

@@ -6,8 +6,8 @@ package struct SecondaryProtocol {
     package var preface: [UInt8]
     /// Whether TLS ports offer `h2` in ALPN.
     package var isHTTP2 = false
-    /// Adds the protocol's handlers to the channel; they then receive the bytes after the preface. A thrown error closes the
-    /// connection, and so does a half-close by the client.
+    /// Adds the protocol's handlers to the channel; they then receive the bytes after the preface. A thrown error
+    /// closes the connection, and so does a half-close by the client.
     package var begin: (any Channel, AcceptedSocket) throws -> Void
 
     package init(preface: [UInt8], begin: @escaping (any Channel, AcceptedSocket) throws -> Void) {
@@ -36,8 +36,9 @@ package struct AcceptedSocket {
     }
 }
 
-/// Selects the protocol of a new connection from its first bytes. For HTTP/1.1 it removes itself. For the secondary protocol it
-/// stays in the pipeline and forwards all events, so that the connection is still counted. Confined to the listener's event loop.
+/// Selects the protocol of a new connection from its first bytes. For HTTP/1.1 it removes itself. For the secondary
+/// protocol it stays in the pipeline and forwards all events, so that the connection is still counted. Confined to the
+/// listener's event loop.
 final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, ConnectionListElement {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -160,7 +161,8 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler, Con
         if case .waiting = phase, listener.second > deadline { close() }
     }
 
-    /// Graceful shutdown: closes the connection if it has no protocol yet. The secondary protocol drains its own connections.
+    /// Graceful shutdown: closes the connection if it has no protocol yet. The secondary protocol drains its own
+    /// connections.
     func drain() {
         if case .waiting = phase { close() }
     }

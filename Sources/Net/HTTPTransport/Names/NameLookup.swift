@@ -7,7 +7,8 @@ package enum NameLookup: Hashable, Sendable {
     case addresses(of: String)
     case names(of: String)
 
-    /// Blocks for as long as `/etc/resolv.conf` allows; an event loop uses `NameResolver`. Returns nothing if the lookup fails.
+    /// Blocks for as long as `/etc/resolv.conf` allows; an event loop uses `NameResolver`. Returns nothing if the
+    /// lookup fails.
     package func run() -> [String] { answer() ?? [] }
 
     /// Like `run`, but nil if no name server has answered, and empty only if one has said that there is no such record.
@@ -30,7 +31,9 @@ package enum NameLookup: Hashable, Sendable {
     }
 
     /// The name in lower case, without a trailing dot.
-    static func normalized(_ name: some StringProtocol) -> String { name.dropLast(name.last == "." ? 1 : 0).lowercased() }
+    static func normalized(_ name: some StringProtocol) -> String {
+        name.dropLast(name.last == "." ? 1 : 0).lowercased()
+    }
 
     private static func systemAddresses(_ name: String) -> [String]? {
         var hints = addrinfo()
@@ -41,7 +44,9 @@ package enum NameLookup: Hashable, Sendable {
         defer { freeaddrinfo(first) }
         return sequence(first: first.pointee) { $0.ai_next?.pointee }.compactMap { entry in
             var text = [CChar](repeating: 0, count: Int(NI_MAXHOST))
-            guard getnameinfo(entry.ai_addr, entry.ai_addrlen, &text, socklen_t(NI_MAXHOST), nil, 0, NI_NUMERICHOST) == 0 else {
+            guard
+                getnameinfo(entry.ai_addr, entry.ai_addrlen, &text, socklen_t(NI_MAXHOST), nil, 0, NI_NUMERICHOST) == 0
+            else {
                 return nil
             }
             return text.withUnsafeBufferPointer { $0.baseAddress.map { String(cString: $0) } }

@@ -5,15 +5,16 @@ import Synchronization
 
 /// Runs each `NameLookup` on a thread of its own, so that a name without an answer delays no other name.
 ///
-/// SwiftNIO's resolver runs one lookup at a time for each loop, and a lookup cannot be cancelled, so the retries for one dead
-/// name would fill its queue. Here they share one lookup.
+/// SwiftNIO's resolver runs one lookup at a time for each loop, and a lookup cannot be cancelled, so the retries for
+/// one dead name would fill its queue. Here they share one lookup.
 ///
-/// While the name server fails or is slow, the last answer is used (RFC 8767). A network fault that breaks the connections between
-/// members often takes the name server with it, and in Kubernetes that may depend on this very cluster.
+/// While the name server fails or is slow, the last answer is used (RFC 8767). A network fault that breaks the
+/// connections between members often takes the name server with it, and in Kubernetes that may depend on this very
+/// cluster.
 package final class NameResolver: Sendable {
     package static let connections = NameResolver()
-    /// For the links between members, whose handshake detects a wrong address. Kubernetes removes the name of a Pod that is not
-    /// ready, which a member may become only through these links.
+    /// For the links between members, whose handshake detects a wrong address. Kubernetes removes the name of a Pod
+    /// that is not ready, which a member may become only through these links.
     package static let peers = NameResolver(keepsRemovedNames: true)
     /// Has its own limit, because the other side of a connection chooses these names.
     static let certificates = NameResolver()
@@ -38,7 +39,8 @@ package final class NameResolver: Sendable {
     private let keepsRemovedNames: Bool
     private let run: @Sendable (NameLookup) -> [String]?
 
-    /// - Parameter keepsRemovedNames: Whether the last answer is also used if the name server says that there is no such record.
+    /// - Parameter keepsRemovedNames: Whether the last answer is also used if the name server says that there is no
+    ///   such record.
     init(keepsRemovedNames: Bool = false, run: @escaping @Sendable (NameLookup) -> [String]? = { $0.answer() }) {
         self.keepsRemovedNames = keepsRemovedNames
         self.run = run
@@ -98,7 +100,9 @@ package struct HostAddresses: Resolver, Sendable {
 
     package func initiateAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> { addresses(.inet, port) }
 
-    package func initiateAAAAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> { addresses(.inet6, port) }
+    package func initiateAAAAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> {
+        addresses(.inet6, port)
+    }
 
     package func cancelQueries() {}
 

@@ -12,8 +12,8 @@ package enum PortSecurity: Sendable {
 
 /// The properties of a TLS connection after its handshake.
 struct TLSSessionInfo {
-    /// The context of the TLS handler. Closing it bypasses that handler and closes the socket immediately. A normal close sends
-    /// close_notify and waits for the reply, which only suits a responsive client.
+    /// The context of the TLS handler. Closing it bypasses that handler and closes the socket immediately. A normal
+    /// close sends close_notify and waits for the reply, which only suits a responsive client.
     let socket: ChannelHandlerContext
     /// The common name of the client certificate; empty if there is none or none is required.
     let commonName: [UInt8]

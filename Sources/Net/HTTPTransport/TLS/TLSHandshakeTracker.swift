@@ -18,7 +18,7 @@ struct TLSHandshakeTracker<Connection: ConnectionListElement> {
         defer {
             lastReportSecond = second
             suppressedCount = 0
-         }
+        }
         return suppressedCount
     }
 }

@@ -4,11 +4,11 @@ import NIOSSL
 import NIOTLS
 import TLS
 
-/// Runs the TLS handshake of a new connection, applies the admission rules and hands the connection to its application protocol.
-/// It is the only place that decides whether a connection uses TLS. Confined to the listener's event loop.
+/// Runs the TLS handshake of a new connection, applies the admission rules and hands the connection to its application
+/// protocol. It is the only place that decides whether a connection uses TLS. Confined to the listener's event loop.
 ///
-/// No TLS state is allocated before the first record has arrived and it is this client's turn. A connection that does not start
-/// with a handshake is closed, or served in plaintext if the port allows both schemes.
+/// No TLS state is allocated before the first record has arrived and it is this client's turn. A connection that does
+/// not start with a handshake is closed, or served in plaintext if the port allows both schemes.
 final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, ConnectionListElement {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -37,7 +37,8 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
     private var isReadDeferred = false
     private var context: ChannelHandlerContext?
 
-    /// The first byte of a TLS connection: the record type of a handshake (RFC 8446 §5.1). No HTTP request begins with it.
+    /// The first byte of a TLS connection: the record type of a handshake (RFC 8446 §5.1). No HTTP request begins with
+    /// it.
     private static let handshakeByte: UInt8 = 22
     private static let recordHeaderBytes = 5
     private static let maxRecordBytes = 16 << 10
@@ -76,12 +77,16 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
     private func handleFirstBytes(_ context: ChannelHandlerContext, with bytes: ByteBuffer) {
         input.writeImmutableBuffer(bytes)
         guard let first = input.readableBytesView.first else { return }
-        guard first == Self.handshakeByte else { return allowsPlaintext ? handOver(from: context, tlsSession: nil) : close() }
+        guard first == Self.handshakeByte else {
+            return allowsPlaintext ? handOver(from: context, tlsSession: nil) : close()
+        }
         guard let length = input.getInteger(at: 3, as: UInt16.self).map({ Int($0) }),
             length > Self.maxRecordBytes || input.readableBytes >= Self.recordHeaderBytes + length
         else { return }
         if permit == nil {
-            permit = listener.handshakePermits.acquire(from: ClientAddress.text(context.remoteAddress), on: listener.loop) { _ in
+            permit = listener.handshakePermits.acquire(
+                from: ClientAddress.text(context.remoteAddress), on: listener.loop
+            ) { _ in
                 if context.channel.isActive { self.startHandshake(context) }
             }
         }
@@ -120,7 +125,9 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
         context.fireUserInboundEventTriggered(event)
     }
 
-    private func checkAdmission(_ context: ChannelHandlerContext, _ handler: NIOSSLServerHandler, socket: ChannelHandlerContext) {
+    private func checkAdmission(
+        _ context: ChannelHandlerContext, _ handler: NIOSSLServerHandler, socket: ChannelHandlerContext
+    ) {
         let address = context.remoteAddress?.ipAddress
         switch policy.checkAdmission(handler.peerCertificate, from: address) {
         case .admitted(let info): admit(context, socket, info)
@@ -128,7 +135,8 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
         case .needsDNSLookup(let info):
             phase = .resolvingNames(socket: socket)
             let timeout = TimeAmount.seconds(Int64(listener.limits.handshakeTimeoutSeconds))
-            let admission = NameResolver.certificates.admit(info, from: address ?? "", within: timeout, on: listener.loop)
+            let admission = NameResolver.certificates.admit(
+                info, from: address ?? "", within: timeout, on: listener.loop)
             admission.assumeIsolated().whenComplete { result in
                 guard case .resolvingNames(let socket) = self.phase, let context = self.context else { return }
                 switch result {
@@ -208,7 +216,8 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler, Connec
 
     /// Closes one stalled handshake, the oldest first, for each that waits for a permit.
     ///
-    /// Every other permit goes to the newest one, which would otherwise wait until all before it have stalled in their turn.
+    /// Every other permit goes to the newest one, which would otherwise wait until all before it have stalled in their
+    /// turn.
     static func replaceStalled(among all: [TLSNegotiator]) {
         let stalled = all.filter { $0.stalledSeconds > maxStalledSeconds }.sorted { $0.start < $1.start }
         var waiting = all.filter { $0.permit?.isGranted == false }.sorted { $0.start < $1.start }

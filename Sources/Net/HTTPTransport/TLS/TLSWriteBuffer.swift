@@ -3,8 +3,9 @@ import Primitives
 
 /// Queues outbound plaintext in front of the TLS handler. Confined to the event loop.
 ///
-/// NIOSSL copies everything it is given and keeps a buffer as large as its largest write. This handler therefore passes on one
-/// small chunk each time the socket has accepted the previous one; until then, bodies stay shared between connections.
+/// NIOSSL copies everything it is given and keeps a buffer as large as its largest write. This handler therefore passes
+/// on one small chunk each time the socket has accepted the previous one; until then, bodies stay shared between
+/// connections.
 final class TLSWriteBuffer: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer

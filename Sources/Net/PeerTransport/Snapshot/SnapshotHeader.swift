@@ -14,7 +14,8 @@ package struct SnapshotHeader: Equatable, Sendable {
     /// The file size. The sender sets it from the source.
     package var bytes: UInt64
 
-    package init(position: LogPosition, term: Term, configuration: Configuration, stateHash: String, bytes: UInt64 = 0) {
+    package init(position: LogPosition, term: Term, configuration: Configuration, stateHash: String, bytes: UInt64 = 0)
+    {
         self.position = position
         self.term = term
         self.configuration = configuration
@@ -40,7 +41,8 @@ package struct SnapshotHeader: Equatable, Sendable {
 
     /// Fails for malformed input.
     init?(from reader: inout ByteReader) {
-        guard reader.readByte() == Self.version, let index = reader.readVarint(), let positionTerm = reader.readVarint(),
+        guard reader.readByte() == Self.version, let index = reader.readVarint(),
+            let positionTerm = reader.readVarint(),
             let term = reader.readVarint(), let bytes = reader.readWord(), let stateHash = PeerText.read(from: &reader),
             let voters = Self.readMembers(from: &reader), let learners = Self.readMembers(from: &reader), reader.isAtEnd
         else { return nil }
@@ -74,7 +76,8 @@ extension SnapshotEnd {
     }
 
     init?(from reader: inout ByteReader) {
-        guard let bytes = reader.readWord(), let checksum = reader.readVarint().flatMap({ UInt32(exactly: $0) }), reader.isAtEnd
+        guard let bytes = reader.readWord(), let checksum = reader.readVarint().flatMap({ UInt32(exactly: $0) }),
+            reader.isAtEnd
         else { return nil }
         self.init(bytes: bytes, checksum: checksum)
     }

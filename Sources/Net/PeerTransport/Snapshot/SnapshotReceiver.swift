@@ -4,8 +4,9 @@ import DequeModule
 import NIOCore
 import Raft
 
-/// Receives one snapshot into a file. File operations run off the event loop, one at a time. If the connection breaks, the sender
-/// may continue on another for a while. An aborted transfer leaves no file behind. Confined to the event loop.
+/// Receives one snapshot into a file. File operations run off the event loop, one at a time. If the connection breaks,
+/// the sender may continue on another for a while. An aborted transfer leaves no file behind. Confined to the event
+/// loop.
 final class SnapshotReceiver {
     private enum Phase {
         case header
@@ -35,7 +36,8 @@ final class SnapshotReceiver {
     private var unwrittenBytes = 0
     private var announcedBytes: UInt64 { header?.bytes ?? 0 }
     private var receivedBytes: UInt64 = 0
-    /// Set by the first ping, which shows that the sender has seen the acceptance. Before that, it would not try to resume.
+    /// Set by the first ping, which shows that the sender has seen the acceptance. Before that, it would not try to
+    /// resume.
     private var maySenderResume = false
     /// Set while the transfer has no connection.
     private var interruption: (reason: String, seconds: Int)?
@@ -63,7 +65,9 @@ final class SnapshotReceiver {
         switch (phase, kind) {
         case (.header, .snapshotHeader), (.header, .snapshotResume):
             guard let header = SnapshotHeader(from: &reader) else { return failTransfer("malformed snapshot header") }
-            if kind == .snapshotResume, let connection, links.receiver?.resume(header, from: member, on: connection) == true {
+            if kind == .snapshotResume, let connection,
+                links.receiver?.resume(header, from: member, on: connection) == true
+            {
                 phase = .finished
             } else {
                 begin(header)
@@ -80,7 +84,8 @@ final class SnapshotReceiver {
             unwrittenBytes += count
             add(.write(body))
         case (.chunks, .snapshotEnd):
-            guard let end = SnapshotEnd(from: &reader), end.bytes == announcedBytes, receivedBytes == announcedBytes else {
+            guard let end = SnapshotEnd(from: &reader), end.bytes == announcedBytes, receivedBytes == announcedBytes
+            else {
                 return failTransfer("received less data than announced")
             }
             phase = .finishing
@@ -104,8 +109,8 @@ final class SnapshotReceiver {
         add(.create)
     }
 
-    /// Continues on a new connection, if this is the transfer that `header` describes. The checksum at the end covers the whole
-    /// file, so parts of two different snapshots are never accepted.
+    /// Continues on a new connection, if this is the transfer that `header` describes. The checksum at the end covers
+    /// the whole file, so parts of two different snapshots are never accepted.
     private func resume(_ header: SnapshotHeader, from member: MemberID, on new: AcceptedConnection) -> Bool {
         guard case .chunks = phase, maySenderResume, member == self.member, header == self.header else { return false }
         // This side may not have noticed yet that the old connection is broken.

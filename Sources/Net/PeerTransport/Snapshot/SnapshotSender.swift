@@ -5,11 +5,12 @@ import HTTPTransport
 import NIOCore
 import Raft
 
-/// Sends one snapshot to one peer: header, the peer's acceptance, chunks, end frame, the peer's final reply. The source is read
-/// off the event loop, only as fast as the peer receives it, with at most two chunks in memory. Confined to the event loop.
+/// Sends one snapshot to one peer: header, the peer's acceptance, chunks, end frame, the peer's final reply. The source
+/// is read off the event loop, only as fast as the peer receives it, with at most two chunks in memory. Confined to the
+/// event loop.
 ///
-/// No deadline covers the whole transfer. It fails when the peer neither takes data nor answers pings, or when a broken connection
-/// cannot be replaced in time.
+/// No deadline covers the whole transfer. It fails when the peer neither takes data nor answers pings, or when a broken
+/// connection cannot be replaced in time.
 final class SnapshotSender: DialedConnectionOwner {
     private enum Phase {
         /// Before the first connection, or between two.
@@ -102,7 +103,8 @@ final class SnapshotSender: DialedConnectionOwner {
             guard let offset = reply.offset else { return end(.failed("malformed snapshot reply from the peer")) }
             stream(from: offset, on: connection)
         case .awaitingReply: end(.delivered)
-        case .disconnected, .dialing, .streaming: end(.failed("the peer acknowledged the snapshot before it was complete"))
+        case .disconnected, .dialing, .streaming:
+            end(.failed("the peer acknowledged the snapshot before it was complete"))
         case .finished: return
         }
     }
@@ -132,7 +134,9 @@ final class SnapshotSender: DialedConnectionOwner {
             phase = .awaitingReply(connection)
             silentSeconds = 0
             connection.write(
-                Frame.wrap(.snapshotEnd) { SnapshotEnd(bytes: sent.offset, checksum: sent.checksum.value).encode(into: &$0) })
+                Frame.wrap(.snapshotEnd) {
+                    SnapshotEnd(bytes: sent.offset, checksum: sent.checksum.value).encode(into: &$0)
+                })
             return connection.flush()
         }
         isReading = true
@@ -189,7 +193,9 @@ final class SnapshotSender: DialedConnectionOwner {
 
     /// Leaves it to `checkDeadline` to dial again, if the transfer can still be resumed.
     private func interrupt(_ reason: String) {
-        guard canPeerResume, interruption?.seconds ?? 0 < links.limits.transferResumeSeconds else { return end(.failed(reason)) }
+        guard canPeerResume, interruption?.seconds ?? 0 < links.limits.transferResumeSeconds else {
+            return end(.failed(reason))
+        }
         let broken = connection
         phase = .disconnected
         interruption = interruption ?? (sent.offset, 0)
@@ -216,7 +222,8 @@ final class SnapshotSender: DialedConnectionOwner {
     var connection: DialedConnection? {
         switch phase {
         case .disconnected, .finished: nil
-        case .dialing(let connection), .offering(let connection), .streaming(let connection), .awaitingReply(let connection):
+        case .dialing(let connection), .offering(let connection), .streaming(let connection),
+            .awaitingReply(let connection):
             connection
         }
     }

@@ -14,8 +14,8 @@ struct TransferFileError: Error, CustomStringConvertible {
 
 /// A snapshot file that is being received.
 ///
-/// `@unchecked Sendable`: the owner on the event loop runs one operation at a time, and only the thread that performs it touches
-/// the fields until the result is back on the event loop.
+/// `@unchecked Sendable`: the owner on the event loop runs one operation at a time, and only the thread that performs
+/// it touches the fields until the result is back on the event loop.
 final class IncomingFile: @unchecked Sendable {
     private let partialPath: String
     private let completePath: String

@@ -3,8 +3,8 @@ import Logging
 import NIOCore
 import NIOPosix
 
-/// A TCP proxy that forwards each connection to one of several endpoints without inspecting the traffic. Confined to its event
-/// loop, except for `init`.
+/// A TCP proxy that forwards each connection to one of several endpoints without inspecting the traffic. Confined to
+/// its event loop, except for `init`.
 package final class Gateway {
     package struct Configuration: Sendable {
         /// Must not be empty.
@@ -36,7 +36,8 @@ package final class Gateway {
         self.log = log
         self.loop = loop
         remotes = GatewayRemotes(
-            configuration.endpoints.map { .init(host: $0.host, port: $0.port) }, retryDelay: configuration.retryDelay, log: log)
+            configuration.endpoints.map { .init(host: $0.host, port: $0.port) }, retryDelay: configuration.retryDelay,
+            log: log)
     }
 
     /// Starts accepting connections. Fails with the system's `IOError`.
@@ -59,7 +60,8 @@ package final class Gateway {
                 }
         }
         let bound =
-            host.isEmpty ? ServerBootstrap.bindDualStack(port: port, on: loop, make) : make().bind(toHost: host, port: port)
+            host.isEmpty
+            ? ServerBootstrap.bindDualStack(port: port, on: loop, make) : make().bind(toHost: host, port: port)
         return bound.map { [retryDelay = configuration.retryDelay] channel in
             gateway.value.listener = channel
             gateway.value.timer = channel.eventLoop.repeatTask(every: retryDelay, gateway.value.probeInactiveRemotes)
@@ -138,15 +140,17 @@ package final class Gateway {
                     channel.close(promise: nil)
                     remotes.activate(remote)
                 case .failure(let error):
-                    log.warning("failed to activate endpoint [\(remote.text)] due to \(Self.text(error, remote)) (stay inactive)")
+                    log.warning(
+                        "failed to activate endpoint [\(remote.text)] due to \(Self.text(error, remote)) (stay inactive)"
+                    )
                 }
             }
         }
     }
 }
 
-/// One side of a forwarded connection. Reads a chunk, writes it to the other side, and reads again once that write completes.
-/// Confined to the event loop.
+/// One side of a forwarded connection. Reads a chunk, writes it to the other side, and reads again once that write
+/// completes. Confined to the event loop.
 final class GatewaySide: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -155,8 +159,8 @@ final class GatewaySide: ChannelInboundHandler {
     private weak var other: GatewaySide?
     private var isJoined = false
     private var isInputClosed = false
-    /// Bytes received before the other side was connected. On a half-close, NIO delivers all pending bytes even without a read
-    /// request. The socket buffer bounds their size.
+    /// Bytes received before the other side was connected. On a half-close, NIO delivers all pending bytes even without
+    /// a read request. The socket buffer bounds their size.
     private var earlyBytes = ByteBuffer()
     private let onActive: (any Channel, GatewaySide) -> Void
 
@@ -188,7 +192,9 @@ final class GatewaySide: ChannelInboundHandler {
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        guard case .some(.inputClosed) = event as? ChannelEvent else { return context.fireUserInboundEventTriggered(event) }
+        guard case .some(.inputClosed) = event as? ChannelEvent else {
+            return context.fireUserInboundEventTriggered(event)
+        }
         isInputClosed = true
         // Pending writes are flushed before the half-close.
         other?.closeOutput()

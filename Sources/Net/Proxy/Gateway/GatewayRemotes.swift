@@ -2,7 +2,8 @@ import HTTPTransport
 import Logging
 import NIOCore
 
-/// The endpoints behind a gateway, with round-robin selection among the active ones. Confined to the gateway's event loop.
+/// The endpoints behind a gateway, with round-robin selection among the active ones. Confined to the gateway's event
+/// loop.
 final class GatewayRemotes {
     struct Remote: Equatable, Sendable {
         let host: String
@@ -35,7 +36,8 @@ final class GatewayRemotes {
     func deactivate(_ remote: Remote, because reason: String) {
         guard let index = all.firstIndex(where: { $0.remote == remote && $0.isActive }) else { return }
         all[index].isActive = false
-        log.warning("deactivated endpoint [\(remote.text)] due to \(reason) for \(retryDelay.nanoseconds / 1_000_000) ms")
+        log.warning(
+            "deactivated endpoint [\(remote.text)] due to \(reason) for \(retryDelay.nanoseconds / 1_000_000) ms")
     }
 
     func activate(_ remote: Remote) {

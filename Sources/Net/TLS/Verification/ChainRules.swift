@@ -3,8 +3,8 @@ import X509
 
 /// The rules of Go's `crypto/x509` for a path from a leaf to a trust anchor, whose signatures are already verified.
 ///
-/// `RFC5280Policy` does not fit. It rejects pinned leaves and e-mail constraints. It accepts SHA-1, version 1 intermediates and any
-/// key usage, which Go rejects.
+/// `RFC5280Policy` does not fit. It rejects pinned leaves and e-mail constraints. It accepts SHA-1, version 1
+/// intermediates and any key usage, which Go rejects.
 package struct ChainRules {
     let purpose: ChainVerifier.Purpose
     let revocations: RevocationList?
@@ -14,8 +14,8 @@ package struct ChainRules {
     /// A comparison reads both names, which may be very long.
     private static let maxComparedBytes = maxNameComparisons * 64
     private static let policyConstraints: ASN1ObjectIdentifier = [2, 5, 29, 36]
-    /// The extensions that may be critical. The numbered ones are CRL distribution points, and certificate policies with their
-    /// mappings and inhibition, which restrict nothing without `policyConstraints`.
+    /// The extensions that may be critical. The numbered ones are CRL distribution points, and certificate policies
+    /// with their mappings and inhibition, which restrict nothing without `policyConstraints`.
     private static let handledExtensions: [ASN1ObjectIdentifier] = [
         .X509ExtensionID.basicConstraints, .X509ExtensionID.keyUsage, .X509ExtensionID.extendedKeyUsage,
         .X509ExtensionID.subjectAlternativeName, .X509ExtensionID.nameConstraints, policyConstraints,
@@ -34,7 +34,8 @@ package struct ChainRules {
             try check(certificate, isAnchor: isAnchor)
             if index > 0 { try checkIssuer(certificate, of: path[..<index], isAnchor: isAnchor) }
         }
-        // Names come last, from the anchor down. They are costly, and the holder of any leaf can sign a CA with many constraints.
+        // Names come last, from the anchor down. They are costly, and the holder of any leaf can sign a CA with many
+        // constraints.
         for index in path.indices.dropFirst().reversed() { try checkNames(of: path[..<index], below: path[index]) }
     }
 
@@ -56,7 +57,9 @@ package struct ChainRules {
     }
 
     /// - Parameter issued: The certificates below `issuer`, starting with the leaf.
-    private func checkIssuer(_ issuer: ParsedCertificate, of issued: ArraySlice<ParsedCertificate>, isAnchor: Bool) throws {
+    private func checkIssuer(_ issuer: ParsedCertificate, of issued: ArraySlice<ParsedCertificate>, isAnchor: Bool)
+        throws
+    {
         var maySign = try issuer.keyMaySignCertificates()
         switch try issuer.extensions.basicConstraints {
         case .isCertificateAuthority(let maxPathLength):
@@ -68,7 +71,8 @@ package struct ChainRules {
         case nil: maySign = maySign && isAnchor && issuer.isVersion1
         }
         guard maySign else {
-            throw TLSError("x509: certificate signed by unknown authority: \(issuer.info.subject) may not sign certificates")
+            throw TLSError(
+                "x509: certificate signed by unknown authority: \(issuer.info.subject) may not sign certificates")
         }
     }
 

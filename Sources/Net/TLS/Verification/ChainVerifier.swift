@@ -22,7 +22,8 @@ package struct ChainVerifier: Sendable {
     package init(_ roots: TrustRoots, _ revocations: RevocationList?) {
         self.revocations = revocations
         let revoked = revocations?.subordinatesOfRevoked(among: roots.anchors) ?? []
-        anchors = roots.anchors.isEmpty ? nil : CertificatesBySubject(roots.anchors.filter { !revoked.contains($0.der) })
+        anchors =
+            roots.anchors.isEmpty ? nil : CertificatesBySubject(roots.anchors.filter { !revoked.contains($0.der) })
     }
 
     /// - Parameter presented: The leaf, followed by other certificates in any order.
@@ -32,7 +33,8 @@ package struct ChainVerifier: Sendable {
         let info = leaf.info
         if let problem = info.validityError(at: CertificateTime.now()) { throw TLSError("x509: \(problem)") }
         if case .server(let host) = purpose, !info.matchesHost(host) {
-            throw TLSError("x509: certificate is not valid for \(host): it is not a subject alternative name of \(info.subject)")
+            throw TLSError(
+                "x509: certificate is not valid for \(host): it is not a subject alternative name of \(info.subject)")
         }
         let others = presented.dropFirst().compactMap { try? ParsedCertificate($0, in: nil) }
         guard ([leaf] + others).allSatisfy({ $0.rsaKeyBits ?? 0 <= Self.maxPresentedRSAKeyBits }) else {
@@ -47,7 +49,9 @@ package struct ChainVerifier: Sendable {
         // The path may end below a revoked certificate that the other side sent along. etcd rejects that too.
         let isClient = if case .client = purpose { true } else { false }
         for certificate in [leaf] + others {
-            if let reason = revocations?.rejectionMessage(of: certificate.info, ofAnyIssuer: isClient) { throw TLSError(reason) }
+            if let reason = revocations?.rejectionMessage(of: certificate.info, ofAnyIssuer: isClient) {
+                throw TLSError(reason)
+            }
         }
     }
 }
@@ -68,7 +72,8 @@ struct CertificatesBySubject: Sendable {
 private struct PathSearch {
     let anchors, intermediates: CertificatesBySubject
     let rules: ChainRules
-    /// Without a limit, n certificates that have all signed each other would give n! paths. Real chains need fewer than ten.
+    /// Without a limit, n certificates that have all signed each other would give n! paths. Real chains need fewer than
+    /// ten.
     var remainingCandidates = 32
     /// The first reason for which a path was given up, other than a missing issuer.
     var rejection: TLSError?
@@ -79,7 +84,8 @@ private struct PathSearch {
 
     private mutating func findsIssuer(of certificate: ParsedCertificate, above issued: [ParsedCertificate]) -> Bool {
         guard certificate.document.hasSupportedAlgorithm else {
-            let reason = "x509: certificate \(certificate.info.subject) is signed with an insecure or unsupported algorithm"
+            let reason =
+                "x509: certificate \(certificate.info.subject) is signed with an insecure or unsupported algorithm"
             rejection = rejection ?? TLSError(reason)
             return false
         }

@@ -3,11 +3,11 @@ import NIOCore
 import NIOSSL
 import NIOTLS
 
-/// Verifies the other side's certificates during one handshake. It follows the TLS handler in the pipeline until the handshake is
-/// complete. Confined to the connection's event loop.
+/// Verifies the other side's certificates during one handshake. It follows the TLS handler in the pipeline until the
+/// handshake is complete. Confined to the connection's event loop.
 ///
-/// A rejected client gets no session ticket with which it could resume unchecked. Tickets from before a change of the CA file or the
-/// revocation list are void too, because new files come with a new TLS context.
+/// A rejected client gets no session ticket with which it could resume unchecked. Tickets from before a change of the
+/// CA file or the revocation list are void too, because new files come with a new TLS context.
 final class HandshakeVerification: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
 
@@ -62,8 +62,11 @@ final class HandshakeVerification: ChannelInboundHandler, RemovableChannelHandle
         if let cancel = cancelVerification.take() { cancel() }
     }
 
-    /// NIOSSL's own error does not say why the certificate was rejected. The close that follows causes a second error, which is kept.
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { context.fireErrorCaught(rejection.take() ?? error) }
+    /// NIOSSL's own error does not say why the certificate was rejected. The close that follows causes a second error,
+    /// which is kept.
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        context.fireErrorCaught(rejection.take() ?? error)
+    }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         context.fireUserInboundEventTriggered(event)
@@ -85,10 +88,11 @@ extension ChannelHandlerContext {
     fileprivate var hostAddress: [UInt8] { Array("\(remoteAddress?.ipAddress ?? ""):".utf8) }
 }
 
-/// Keeps input from the TLS handler while the handshake is suspended. NIOSSL would buffer it without a limit, and fail at its end,
-/// which a TLS 1.3 client may send without waiting for the server.
+/// Keeps input from the TLS handler while the handshake is suspended. NIOSSL would buffer it without a limit, and fail
+/// at its end, which a TLS 1.3 client may send without waiting for the server.
 ///
-/// A large handshake also waits here for a permit, because BoringSSL's form of a certificate can be many times its encoded size.
+/// A large handshake also waits here for a permit, because BoringSSL's form of a certificate can be many times its
+/// encoded size.
 private final class HandshakeGate: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
@@ -121,7 +125,9 @@ private final class HandshakeGate: ChannelDuplexHandler, RemovableChannelHandler
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        guard isSuspended, case .inputClosed = event as? ChannelEvent else { return context.fireUserInboundEventTriggered(event) }
+        guard isSuspended, case .inputClosed = event as? ChannelEvent else {
+            return context.fireUserInboundEventTriggered(event)
+        }
         isInputClosed = true
     }
 

@@ -1,7 +1,8 @@
 import SwiftASN1
 import X509
 
-/// The name constraints of a CA (RFC 5280 §4.2.1.10). As in Go, they apply to subject alternative names, not to the subject.
+/// The name constraints of a CA (RFC 5280 §4.2.1.10). As in Go, they apply to subject alternative names, not to the
+/// subject.
 struct NameRules {
     private let constraints: NameConstraints
 
@@ -15,7 +16,8 @@ struct NameRules {
         for subtree in constraints.permittedSubtrees + constraints.excludedSubtrees {
             switch subtree {
             case .dnsName, .ipAddress, .rfc822Name, .uniformResourceIdentifier: continue
-            default: throw TLSError("x509: unhandled critical extension: the name constraints of \(issuer.info.subject)")
+            default:
+                throw TLSError("x509: unhandled critical extension: the name constraints of \(issuer.info.subject)")
             }
         }
     }

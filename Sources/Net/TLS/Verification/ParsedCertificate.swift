@@ -6,8 +6,8 @@ import X509
 
 /// An X.509 certificate (RFC 5280 §4.1), read as Go reads it.
 ///
-/// swift-certificates' `Certificate` cannot hold an RSA-PSS signature, an RSA key below 2048 bits or unique IDs, so only the types of
-/// its fields are used.
+/// swift-certificates' `Certificate` cannot hold an RSA-PSS signature, an RSA key below 2048 bits or unique IDs, so
+/// only the types of its fields are used.
 package struct ParsedCertificate: Sendable {
     let der: [UInt8]
     let document: SignedDocument
@@ -48,13 +48,15 @@ package struct ParsedCertificate: Sendable {
         for uniqueID: UInt8 in [0x81, 0x82] where version > 0 { _ = try fields.nextIfPresent(.init(byte: uniqueID)) }
         extensions = try version == 2 && fields.nextTag != nil ? Self.extensions(fields.enter(.explicit(3))) : .init()
         guard fields.nextTag == nil else { throw TLSError("unexpected field") }
-        alternativeNames = try extensions[oid: .X509ExtensionID.subjectAlternativeName].map { try Self.names($0.value) } ?? []
+        alternativeNames =
+            try extensions[oid: .X509ExtensionID.subjectAlternativeName].map { try Self.names($0.value) } ?? []
         info = try CertificateInfo(
             subject: DistinguishedName(decoding: subject), issuer: issuer, serial: serial,
             notBefore: Self.nextTime(in: &validity), notAfter: Self.nextTime(in: &validity), names: alternativeNames)
     }
 
-    /// Whether the key usage, if there is any, includes signing certificates. Trailing zero bits are allowed, although DER has none.
+    /// Whether the key usage, if there is any, includes signing certificates. Trailing zero bits are allowed, although
+    /// DER has none.
     func keyMaySignCertificates() throws -> Bool {
         guard let usage = extensions[oid: .X509ExtensionID.keyUsage] else { return true }
         let bits = try ASN1BitString(derEncoded: usage.value).bytes
@@ -79,7 +81,8 @@ package struct ParsedCertificate: Sendable {
         }
         _ = try algorithm.next(.null)
         // "Unsafe" lowers the minimum size to 1024 bits, which is also Go's.
-        guard let key = try? _RSA.Signing.PublicKey(unsafeDERRepresentation: keyInfo.encoded), key.keySizeInBits >= 1024 else {
+        guard let key = try? _RSA.Signing.PublicKey(unsafeDERRepresentation: keyInfo.encoded), key.keySizeInBits >= 1024
+        else {
             throw TLSError("the RSA key is malformed or has fewer than 1024 bits")
         }
         return Certificate.PublicKey(key)
@@ -143,7 +146,8 @@ package struct ParsedCertificate: Sendable {
 extension DistinguishedName {
     /// Converts every string type that Go reads to UTF-8. swift-certificates leaves some of them undecoded.
     ///
-    /// Each attribute gets a set of its own. A shared set would be sorted again, which can change which common name is the last.
+    /// Each attribute gets a set of its own. A shared set would be sorted again, which can change which common name is
+    /// the last.
     init(decoding der: [UInt8]) throws {
         var outer = DERReader(der[...])
         var sets = try outer.enter(.sequence)
@@ -156,7 +160,8 @@ extension DistinguishedName {
                 guard let tag = parts.nextTag, let text = Self.text(tag, try parts.next(tag).content) else {
                     throw TLSError("a name has an invalid string")
                 }
-                names.append(RelativeDistinguishedName(RelativeDistinguishedName.Attribute(type: type, utf8String: text)))
+                names.append(
+                    RelativeDistinguishedName(RelativeDistinguishedName.Attribute(type: type, utf8String: text)))
             }
         }
         self.init(names)

@@ -11,7 +11,8 @@ package struct RevocationList: Sendable {
         revoked[Self.key(ofName: certificate.issuer)]?.contains(certificate.serial) ?? false
     }
 
-    /// The attributes of a DER-encoded name, regardless of string type and order. Go programs re-encode the CA's name in a CRL.
+    /// The attributes of a DER-encoded name, regardless of string type and order. Go programs re-encode the CA's name
+    /// in a CRL.
     private static func key(ofName der: [UInt8]) -> [String] {
         guard let name = try? DistinguishedName(decoding: der) else { return ["\(der)"] }
         return name.flatMap { $0.map { String(escapingNonASCII: $0.description.utf8) } }.sorted()
@@ -19,8 +20,9 @@ package struct RevocationList: Sendable {
 
     /// The log message for a revoked certificate; nil when it is not revoked.
     ///
-    /// - Parameter ofAnyIssuer: Compares only the serial number, as etcd does for the certificates that a client presents. It must
-    ///   be false for other trust anchors: revoking a CA's certificate number 1 would often reject that CA and all its clients.
+    /// - Parameter ofAnyIssuer: Compares only the serial number, as etcd does for the certificates that a client
+    ///   presents. It must be false for other trust anchors: revoking a CA's certificate number 1 would often reject
+    ///   that CA and all its clients.
     func rejectionMessage(of certificate: CertificateInfo, ofAnyIssuer: Bool = false) -> String? {
         let isListed = ofAnyIssuer ? revoked.values.contains { $0.contains(certificate.serial) } : contains(certificate)
         guard isListed else { return nil }
@@ -28,7 +30,8 @@ package struct RevocationList: Sendable {
         return "transport: certificate \(certificate.subject) with serial number \(serial) revoked"
     }
 
-    /// The anchors that descend from a revoked anchor. A path ends at the first anchor, so it would not reach the revoked one.
+    /// The anchors that descend from a revoked anchor. A path ends at the first anchor, so it would not reach the
+    /// revoked one.
     ///
     /// - Returns: Their DER encodings.
     func subordinatesOfRevoked(among anchors: [ParsedCertificate]) -> Set<[UInt8]> {
@@ -44,8 +47,8 @@ package struct RevocationList: Sendable {
         return subordinates
     }
 
-    /// - Parameter trustRoots: A CRL issued by one of these CAs must carry its signature. CRLs of other issuers, such as
-    ///   intermediate CAs, are accepted unverified, as in etcd.
+    /// - Parameter trustRoots: A CRL issued by one of these CAs must carry its signature. CRLs of other issuers, such
+    ///   as intermediate CAs, are accepted unverified, as in etcd.
     /// - Throws: A one-sentence error that names the file, if it is not a CRL or a signature is invalid.
     package init(file: String, _ trustRoots: TrustRoots) throws(TLSError) {
         let bytes = try SecretFile.read(file, maxBytes: SecretFile.maxCRLFileBytes)

@@ -19,7 +19,8 @@ struct SignedDocument: Sendable {
     private static let plainAlgorithms: [ASN1ObjectIdentifier: Certificate.SignatureAlgorithm] = [
         [1, 2, 840, 10045, 4, 3, 2]: .ecdsaWithSHA256, [1, 2, 840, 10045, 4, 3, 3]: .ecdsaWithSHA384,
         [1, 2, 840, 10045, 4, 3, 4]: .ecdsaWithSHA512, [1, 2, 840, 113549, 1, 1, 11]: .sha256WithRSAEncryption,
-        [1, 2, 840, 113549, 1, 1, 12]: .sha384WithRSAEncryption, [1, 2, 840, 113549, 1, 1, 13]: .sha512WithRSAEncryption,
+        [1, 2, 840, 113549, 1, 1, 12]: .sha384WithRSAEncryption,
+        [1, 2, 840, 113549, 1, 1, 13]: .sha512WithRSAEncryption,
         [1, 3, 101, 112]: .ed25519,
     ]
 
@@ -54,12 +55,14 @@ struct SignedDocument: Sendable {
         }
     }
 
-    /// As in Go, RSA-PSS (RFC 4055 §3.1) must use one hash for the message and the mask, and a salt as long as that hash.
+    /// As in Go, RSA-PSS (RFC 4055 §3.1) must use one hash for the message and the mask, and a salt as long as that
+    /// hash.
     private static func algorithm(_ identifier: DERReader) throws -> Algorithm? {
         var identifier = identifier
         let name = try identifier.nextObjectIdentifier()
         guard name == [1, 2, 840, 113549, 1, 1, 10] else {
-            return name == [1, 3, 101, 112] && identifier.nextTag != nil ? nil : plainAlgorithms[name].map(Algorithm.plain)
+            return name == [1, 3, 101, 112] && identifier.nextTag != nil
+                ? nil : plainAlgorithms[name].map(Algorithm.plain)
         }
         var parameters = try identifier.enter(.sequence)
         var hashField = try parameters.enter(.explicit(0))

@@ -10,7 +10,8 @@ package struct TrustRoots: Sendable {
     private(set) var certificates: [NIOSSLCertificate] = []
     /// The CA certificate that expires first; nil with the system's trust store.
     var nextToExpire: CertificateInfo? { anchors.map(\.info).min { $0.notAfter < $1.notAfter } }
-    /// The reasons that certificates of the file are not trusted. One unsupported certificate does not make a whole bundle unusable.
+    /// The reasons that certificates of the file are not trusted. One unsupported certificate does not make a whole
+    /// bundle unusable.
     private(set) var skipped: [TLSError] = []
 
     static let system = TrustRoots()
@@ -33,7 +34,9 @@ package struct TrustRoots: Sendable {
     /// The system's trust store, from the places where Go looks for it. The first use reads the files.
     static let systemAnchors: CertificatesBySubject = {
         func paths(_ variable: String) -> [String]? {
-            getenv(variable).flatMap { $0.pointee == 0 ? nil : String(cString: $0).split(separator: ":").map(String.init) }
+            getenv(variable).flatMap {
+                $0.pointee == 0 ? nil : String(cString: $0).split(separator: ":").map(String.init)
+            }
         }
         let bundles =
             paths("SSL_CERT_FILE") ?? [

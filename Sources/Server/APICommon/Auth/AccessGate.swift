@@ -24,8 +24,8 @@ package final class AccessGate {
 
     package var hasUsers: Bool { replica.isV3AuthEnabled || replica.isV2AuthEnabled }
 
-    /// The user of a token or of Basic credentials, if that is known without a wait. It decides whose memory a call uses, and
-    /// grants no access.
+    /// The user of a token or of Basic credentials, if that is known without a wait. It decides whose memory a call
+    /// uses, and grants no access.
     package func knownUser(of token: [UInt8], from address: [UInt8]) -> AuthName? {
         if let basic = BasicCredentials(token) {
             let caches = [authenticator.passwords, authorizer.passwords]
@@ -41,7 +41,8 @@ package final class AccessGate {
         !rule.isLinearizable && authorizer.policy.allows(rule, in: replica.authStores)
     }
 
-    /// Sets the caller's identities and reports nil if the handler may run. `then` is called once, possibly before this returns.
+    /// Sets the caller's identities and reports nil if the handler may run. `then` is called once, possibly before this
+    /// returns.
     package func admit(_ caller: Caller, _ rule: AccessRule, then: @escaping (Rejection?) -> Void) {
         check(caller, rule) { [self] rejection in
             guard rejection == nil, rule.isLinearizable else { return then(rejection) }
@@ -53,7 +54,8 @@ package final class AccessGate {
         }
     }
 
-    /// Whether an admitted caller still passes `rule`, for a handler that has waited. A password change invalidates an identity.
+    /// Whether an admitted caller still passes `rule`, for a handler that has waited. A password change invalidates an
+    /// identity.
     package func stillAllows(_ caller: Caller?, _ rule: AccessRule) -> Bool {
         let state = replica.authStores
         var principal = AccessPolicy.Principal()
@@ -75,8 +77,12 @@ package final class AccessGate {
         case .anyone, .keys: return then(.denied(.permissionDenied))
         case .v3KeysAsUser: if !replica.isV3AuthEnabled { return then(.denied(.permissionDenied)) }
         case .clusterInfo, .v3Account, .root, .rootOf, .compaction:
-            if let credentials = BasicCredentials(caller.token) { return checkPassword(credentials, caller, rule, then: then) }
-            if caller.token.isEmpty, !caller.commonName.isEmpty { caller.v2Identity = v2Identity(of: caller.commonName) }
+            if let credentials = BasicCredentials(caller.token) {
+                return checkPassword(credentials, caller, rule, then: then)
+            }
+            if caller.token.isEmpty, !caller.commonName.isEmpty {
+                caller.v2Identity = v2Identity(of: caller.commonName)
+            }
         }
         if replica.isV3AuthEnabled, authorizer.needsVerification(caller) {
             // Start again afterwards: the users and roles may have changed.
@@ -119,7 +125,8 @@ package final class AccessGate {
     private func rejection(of caller: Caller, _ rule: AccessRule) -> Rejection? {
         if stillAllows(caller, rule) { return nil }
         guard let user = caller.identity?.user else {
-            return .denied(caller.v2Identity != nil ? .permissionDenied : caller.token.isEmpty ? .userEmpty : .tokenInvalid)
+            return .denied(
+                caller.v2Identity != nil ? .permissionDenied : caller.token.isEmpty ? .userEmpty : .tokenInvalid)
         }
         switch rule {
         case .root, .rootOf, .compaction:

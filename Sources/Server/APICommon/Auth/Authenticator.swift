@@ -12,8 +12,9 @@ package final class Authenticator {
         case rejected
     }
 
-    /// A connection's last `Authorization` value and its verdict, valid until users or roles change. Most clients repeat the same
-    /// value, which then costs a comparison instead of a hash. The connection's buffer holds the header anyway.
+    /// A connection's last `Authorization` value and its verdict, valid until users or roles change. Most clients
+    /// repeat the same value, which then costs a comparison instead of a hash. The connection's buffer holds the header
+    /// anyway.
     private final class CachedVerdict {
         let field: [UInt8]
         let version: UInt64
@@ -47,7 +48,8 @@ package final class Authenticator {
 
     /// Calls `then` once, before returning if the verdict is already known; never if the caller cancels first.
     package func authenticate(
-        _ request: HTTPRequest, of caller: Caller, on exchange: HTTPExchange, then completion: @escaping (Verdict) -> Void
+        _ request: HTTPRequest, of caller: Caller, on exchange: HTTPExchange,
+        then completion: @escaping (Verdict) -> Void
     ) {
         guard let field = request.bytes(of: .authorization), !field.isEmpty else {
             return completion(verdictFromCertificate(request))
@@ -65,8 +67,8 @@ package final class Authenticator {
         }
     }
 
-    /// Returns the user named by the client certificate, which applies when no password is sent. An unknown name counts as no
-    /// credentials.
+    /// Returns the user named by the client certificate, which applies when no password is sent. An unknown name counts
+    /// as no credentials.
     private func verdictFromCertificate(_ request: HTTPRequest) -> Verdict {
         // For v2 keys only, a proxy's certificate counts for its clients, as in etcd.
         let name = request.connectionCommonName

@@ -5,12 +5,14 @@ struct BasicCredentials: Equatable {
     var user: [UInt8]
     var password: [UInt8]
 
-    /// Returns nil for another scheme, or if the value is not the base64 of `user:password`. The scheme is case-insensitive.
+    /// Returns nil for another scheme, or if the value is not the base64 of `user:password`. The scheme is
+    /// case-insensitive.
     init?(_ field: [UInt8]) {
         let scheme = Array("basic ".utf8)
         guard field.count > scheme.count,
             zip(field, scheme).allSatisfy({ $0 == $1 || ($0 | 0x20) == $1 && $1 != UInt8(ascii: " ") }),
-            let text = BasicCredentials.decode(field.dropFirst(scheme.count)), let colon = text.firstIndex(of: UInt8(ascii: ":"))
+            let text = BasicCredentials.decode(field.dropFirst(scheme.count)),
+            let colon = text.firstIndex(of: UInt8(ascii: ":"))
         else { return nil }
         user = Array(text[..<colon])
         password = Array(text[(colon + 1)...])

@@ -3,8 +3,8 @@ import Crypto
 
 /// Verifies passwords and caches the results.
 ///
-/// A result is cached under an HMAC of the credentials until the user's password changes. Failures are cached too, for clients
-/// that keep retrying the same password. A host that is guessing gets no prompt success; see `RecentGuesses`.
+/// A result is cached under an HMAC of the credentials until the user's password changes. Failures are cached too, for
+/// clients that keep retrying the same password. A host that is guessing gets no prompt success; see `RecentGuesses`.
 /// Confined to the event loop.
 package final class CredentialCache {
     package enum Verdict {
@@ -77,7 +77,8 @@ package final class CredentialCache {
     private func promptVerdict(_ cacheKey: CacheKey, of user: AuthName, from address: [UInt8]) -> Verdict? {
         switch cachedVerdict(cacheKey, of: user) {
         case .invalid: return .invalid
-        case .valid: return guesses.hasOther(than: cacheKey, of: user, from: address, at: hasher.loop.now) ? nil : .valid
+        case .valid:
+            return guesses.hasOther(than: cacheKey, of: user, from: address, at: hasher.loop.now) ? nil : .valid
         case nil:
             if hashOfUser(user) != nil { guesses.add(cacheKey, of: user, from: address, at: hasher.loop.now) }
             return nil

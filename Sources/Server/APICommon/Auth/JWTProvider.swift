@@ -36,7 +36,8 @@ package struct JWTProvider: Sendable {
 
     /// Decodes a token's header for JWTKit, and rejects any `alg` but the configured one, which JWTKit would ignore.
     ///
-    /// A custom `JWTParser` must not be used for this. It makes JWTKit decode a `JWTHeader`, which traps on a number such as 1e300.
+    /// A custom `JWTParser` must not be used for this. It makes JWTKit decode a `JWTHeader`, which traps on a number
+    /// such as 1e300.
     private struct HeaderDecoder: JWTJSONDecoder {
         private struct Header: Decodable {
             let alg: String
@@ -95,7 +96,9 @@ package struct JWTProvider: Sendable {
         func ecdsa<Curve: ECDSACurveType>(_: Curve.Type) throws -> Key {
             let given = try publicKey.map { try ECDSA.PublicKey<Curve>(pem: $0) }
             if let secret = try privateKey.map({ try ECDSA.PrivateKey<Curve>(pem: $0) }) {
-                if let given, given.pemRepresentation != secret.publicKey.pemRepresentation { throw Failure.keyMismatch }
+                if let given, given.pemRepresentation != secret.publicKey.pemRepresentation {
+                    throw Failure.keyMismatch
+                }
                 return .ecdsa(secret)
             }
             guard let given else { throw Failure.missingKey }
@@ -118,8 +121,8 @@ package struct JWTProvider: Sendable {
         case "PS256", "PS384", "PS512": return .pss(try rsa())
         default:
             guard let privateKey, !privateKey.isEmpty else { throw Failure.missingKey }
-            // etcd accepts a secret that is shorter than the digest, and JWTKit asserts that it is not. HMAC itself pads a key
-            // with zeros to a block (RFC 2104 §2), so the padding changes no signature.
+            // etcd accepts a secret that is shorter than the digest, and JWTKit asserts that it is not. HMAC itself
+            // pads a key with zeros to a block (RFC 2104 §2), so the padding changes no signature.
             let padding = [UInt8](repeating: 0, count: max(0, paddedSecretBytes - privateKey.count))
             return .hmac(HMACKey(from: privateKey + padding))
         }
@@ -137,8 +140,8 @@ package struct JWTProvider: Sendable {
 
     /// Whether `token` has three parts and an acceptable size. This is cheap enough for the event loop.
     ///
-    /// The base64 decoder accepts any amount of padding. One signed token, even an expired one, could then fill the cache with
-    /// thousands of long variants.
+    /// The base64 decoder accepts any amount of padding. One signed token, even an expired one, could then fill the
+    /// cache with thousands of long variants.
     static func isPlausible(_ token: [UInt8]) -> Bool {
         token.count <= maxTokenBytes && token.count(where: { $0 == UInt8(ascii: ".") }) == 2
             && !token.dropLast(2).reversed().prefix(while: { $0 != UInt8(ascii: ".") }).contains(UInt8(ascii: "="))

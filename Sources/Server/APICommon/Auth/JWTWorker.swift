@@ -3,8 +3,8 @@ import NIOCore
 
 /// Signs and verifies JWTs off the event loop, and caches the claims of verified tokens.
 ///
-/// Verifying a token takes longer than serving most requests, and any client can ask for it. Clients therefore take turns.
-/// Confined to the event loop.
+/// Verifying a token takes longer than serving most requests, and any client can ask for it. Clients therefore take
+/// turns. Confined to the event loop.
 package final class JWTWorker {
     /// The result of checking a signature. It depends neither on the time nor on the users and roles.
     enum Verdict: Equatable {
@@ -45,7 +45,9 @@ package final class JWTWorker {
     }
 
     /// Calls `completion` in a later tick, unless the caller cancels first.
-    func sign(_ claims: JWTProvider.Claims, for caller: Caller, _ completion: @escaping (Result<String, V3Error>) -> Void) {
+    func sign(
+        _ claims: JWTProvider.Claims, for caller: Caller, _ completion: @escaping (Result<String, V3Error>) -> Void
+    ) {
         caller.waitForTurn(at: permits, on: loop) { [self, provider] permit in
             run(with: permit, { await provider.sign(claims) }) { [self] token in
                 if caller.isCancelled { return }
@@ -53,7 +55,9 @@ package final class JWTWorker {
                     return completion(.failure(V3Error(.unknown, "auth: token signing attempted with verify-only key")))
                 }
                 // Other members would reject the token.
-                guard token.utf8.count <= JWTProvider.maxTokenBytes else { return completion(.failure(.requestTooLarge)) }
+                guard token.utf8.count <= JWTProvider.maxTokenBytes else {
+                    return completion(.failure(.requestTooLarge))
+                }
                 remember(claims, of: Array(token.utf8))
                 completion(.success(token))
             }
@@ -67,7 +71,8 @@ package final class JWTWorker {
 
     /// Runs `work` in the background, and passes its result to `done` on the event loop.
     private func run<Value: Sendable>(
-        with permit: FairSemaphore.Permit, _ work: @escaping @Sendable () async -> Value?, done: @escaping (Value?) -> Void
+        with permit: FairSemaphore.Permit, _ work: @escaping @Sendable () async -> Value?,
+        done: @escaping (Value?) -> Void
     ) {
         let promise = loop.makePromise(of: Value?.self)
         promise.futureResult.assumeIsolated().whenSuccess { value in withExtendedLifetime(permit) { done(value) } }

@@ -13,7 +13,8 @@ package struct PasswordHash: Sendable {
     /// The error message for a new password that bcrypt would truncate; nil for any other.
     package static func rejection(of password: [UInt8]) -> String? {
         if BcryptHash.canRepresent(password) { return nil }
-        return password.contains(0) ? "bcrypt: password contains a zero byte" : "bcrypt: password length exceeds 72 bytes"
+        return password.contains(0)
+            ? "bcrypt: password contains a zero byte" : "bcrypt: password length exceeds 72 bytes"
     }
 
     /// Hashes with a new salt. Fails for a password with a `rejection`, and when out of memory.

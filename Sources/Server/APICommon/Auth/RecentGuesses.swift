@@ -4,8 +4,9 @@ import NIOCore
 
 /// The hosts that have sent an unchecked password for a user in the last second.
 ///
-/// A cached password is accepted at once, and any other waits to be hashed. A client could therefore send thousands, and see which
-/// one is answered. So after one unchecked password, all others from that host for that user wait for their turn too.
+/// A cached password is accepted at once, and any other waits to be hashed. A client could therefore send thousands,
+/// and see which one is answered. So after one unchecked password, all others from that host for that user wait for
+/// their turn too.
 struct RecentGuesses<Password: Equatable> {
     private struct Guess {
         /// Nil if there were several.
@@ -37,5 +38,7 @@ struct RecentGuesses<Password: Equatable> {
         return guess.password != password
     }
 
-    private func hosts(of user: AuthName, at now: NIODeadline) -> Hosts { users[user]?.filter { $0.value.expiry > now } ?? [:] }
+    private func hosts(of user: AuthName, at now: NIODeadline) -> Hosts {
+        users[user]?.filter { $0.value.expiry > now } ?? [:]
+    }
 }

@@ -1,8 +1,8 @@
 import Background
 import NIOCore
 
-/// The calls that wait for a check of their credentials. Calls with the same credentials share the check of the one whose turn
-/// comes first, and complete in the order of their arrival. Confined to the event loop.
+/// The calls that wait for a check of their credentials. Calls with the same credentials share the check of the one
+/// whose turn comes first, and complete in the order of their arrival. Confined to the event loop.
 final class SharedChecks<Credentials: Hashable, Verdict> {
     private let semaphore: FairSemaphore
     private let loop: any EventLoop
@@ -12,7 +12,7 @@ final class SharedChecks<Credentials: Hashable, Verdict> {
     init(_ semaphore: FairSemaphore, loop: any EventLoop) {
         self.semaphore = semaphore
         self.loop = loop
-     }
+    }
 
     /// - Parameters:
     ///   - check: Must lead to a call of `complete` in a later tick, and keep the permit until then.

@@ -18,9 +18,9 @@ package enum RequiredPermission {
 
 /// Authenticates and authorizes v3 calls. Confined to the event loop.
 ///
-/// A caller authenticates with a token from `Authenticate` or with a client certificate. Permissions are checked here first, so
-/// that a denied request fails at once and costs nothing. A read is checked again when its result is ready, and a write when its
-/// log entry is applied.
+/// A caller authenticates with a token from `Authenticate` or with a client certificate. Permissions are checked here
+/// first, so that a denied request fails at once and costs nothing. A read is checked again when its result is ready,
+/// and a write when its log entry is applied.
 package final class V3Authorizer {
     package let backend: any ReplicaBackend
     package let policy: AccessPolicy
@@ -43,7 +43,8 @@ package final class V3Authorizer {
 
     // MARK: Authorization
 
-    /// Authenticates the caller again and checks `permission`, for a later message of a stream that `AccessGate` has admitted.
+    /// Authenticates the caller again and checks `permission`, for a later message of a stream that `AccessGate` has
+    /// admitted.
     ///
     /// - Throws: The error that etcd returns in the same situation.
     package func authorize(_ caller: Caller, _ permission: RequiredPermission) throws(V3Error) {
@@ -90,7 +91,9 @@ package final class V3Authorizer {
         guard backend.isV3AuthEnabled, caller.identity != nil, !caller.token.isEmpty else { return false }
         guard isCurrent(caller.identity) else { throw .tokenInvalid }
         // A simple token stays valid while it is used, and the client's other calls rely on that.
-        if jwt == nil, let token = SimpleToken(Self.withoutBearerPrefix(caller.token)) { _ = backend.user(ofToken: token.digest) }
+        if jwt == nil, let token = SimpleToken(Self.withoutBearerPrefix(caller.token)) {
+            _ = backend.user(ofToken: token.digest)
+        }
         return true
     }
 
@@ -102,10 +105,11 @@ package final class V3Authorizer {
 
     // MARK: Authentication
 
-    /// Whether the call must wait for `verifyToken`. If the verdict on its JWT is known, the caller is given it instead.
+    /// Whether the call must wait for `verifyToken`. If the verdict on its JWT is known, the caller is given it
+    /// instead.
     ///
-    /// Every route asks this before it identifies a caller, and also while authentication is off, because a stream may still be
-    /// open when it is turned on.
+    /// Every route asks this before it identifies a caller, and also while authentication is off, because a stream may
+    /// still be open when it is turned on.
     package func needsVerification(_ caller: Caller) -> Bool {
         guard let jwt, caller.tokenVerdict == nil, !caller.token.isEmpty else { return false }
         caller.tokenVerdict = jwt.knownVerdict(on: Self.withoutBearerPrefix(caller.token))
@@ -114,8 +118,8 @@ package final class V3Authorizer {
 
     /// Verifies the signature of the caller's JWT, for a call that `needsVerification`.
     ///
-    /// The verdict says nothing about the expiry, the password or the auth revision. `identify` checks those each time, so a change
-    /// during the wait is seen.
+    /// The verdict says nothing about the expiry, the password or the auth revision. `identify` checks those each time,
+    /// so a change during the wait is seen.
     ///
     /// - Parameter completion: Called in a later tick, unless the caller cancels first.
     package func verifyToken(of caller: Caller, _ completion: @escaping () -> Void) {
@@ -134,7 +138,9 @@ package final class V3Authorizer {
             return
         }
         guard jwt != nil else {
-            guard let parts = SimpleToken(token), let user = backend.user(ofToken: parts.digest) else { throw .tokenInvalid }
+            guard let parts = SimpleToken(token), let user = backend.user(ofToken: parts.digest) else {
+                throw .tokenInvalid
+            }
             caller.identity = identity(of: user)
             return
         }
@@ -183,10 +189,14 @@ package final class V3Authorizer {
         return token.index > backend.appliedIndex && backend.user(ofToken: token.digest) == nil
     }
 
-    /// Calls `completion` once this member has applied everything that was acknowledged to the caller, or has failed to catch up.
+    /// Calls `completion` once this member has applied everything that was acknowledged to the caller, or has failed to
+    /// catch up.
     ///
-    /// - Parameter reject: Called instead if this member is out of service, so that its stale state denies nothing for good.
-    package func catchUp(for caller: Caller, else reject: @escaping (V3Error) -> Void, then completion: @escaping () -> Void) {
+    /// - Parameter reject: Called instead if this member is out of service, so that its stale state denies nothing for
+    ///   good.
+    package func catchUp(
+        for caller: Caller, else reject: @escaping (V3Error) -> Void, then completion: @escaping () -> Void
+    ) {
         caller.catchUp(backend) { $0 == .servedByOthers ? reject(V3Error(.servedByOthers)) : completion() }
     }
 
@@ -194,7 +204,8 @@ package final class V3Authorizer {
 
     /// - Parameter revision: The auth revision at which the password was verified.
     package func makeToken(
-        for user: AuthName, revision: UInt64, _ caller: Caller, _ completion: @escaping (Result<String, V3Error>) -> Void
+        for user: AuthName, revision: UInt64, _ caller: Caller,
+        _ completion: @escaping (Result<String, V3Error>) -> Void
     ) {
         caller.account?.identify(as: user)
         if let jwt {
@@ -223,8 +234,8 @@ package final class V3Authorizer {
     }
 }
 
-/// A simple token, `random.index` as in etcd. The random part is the secret; a member that has applied the log up to `index`
-/// knows the token.
+/// A simple token, `random.index` as in etcd. The random part is the secret; a member that has applied the log up to
+/// `index` knows the token.
 struct SimpleToken {
     let digest: [UInt8]
     let index: UInt64
@@ -234,7 +245,8 @@ struct SimpleToken {
 
     init?(_ token: [UInt8]) {
         let parts = token.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-        guard parts.count == 2, parts[0].count == Self.length, let index = UInt64(String(decoding: parts[1], as: UTF8.self))
+        guard parts.count == 2, parts[0].count == Self.length,
+            let index = UInt64(String(decoding: parts[1], as: UTF8.self))
         else { return nil }
         digest = Self.digest(Array(parts[0]))
         self.index = index

@@ -71,7 +71,8 @@ package struct CallCounts: Sendable {
         // etcd rejects an invalid request before it starts to measure.
         guard requestType != nil, code != .invalidArgument else { return }
         switch trace.operation {
-        case .txn? where trace.isReadOnly: shared.readOnlyTransactions.record(nanoseconds: elapsed, succeeded: code == .ok)
+        case .txn? where trace.isReadOnly:
+            shared.readOnlyTransactions.record(nanoseconds: elapsed, succeeded: code == .ok)
         case .range?:
             requests.record(nanoseconds: elapsed, succeeded: code == .ok)
             if code == .ok || trace.hasResult { shared.ranges.record(nanoseconds: trace.apply, succeeded: code == .ok) }

@@ -60,25 +60,30 @@ package final class Caller {
         self.requiresLeader = requiresLeader
     }
 
-    /// Whether the client knows errors as etcd 3.6 and later return them. Go clients compare the code as well as the message.
+    /// Whether the client knows errors as etcd 3.6 and later return them. Go clients compare the code as well as the
+    /// message.
     package var expects36Errors: Bool { apiVersion.flatMap { ClusterVersion($0) }.map { $0 >= .etcd36 } ?? false }
 
     /// The `client` field of a log entry. Never empty, because that denotes the cluster itself.
     package var client: [UInt8] {
         Requester(
-            user: (identity ?? v2Identity)?.user, address: address.isEmpty ? [UInt8(ascii: "@")] : address, commonName: commonName
+            user: (identity ?? v2Identity)?.user, address: address.isEmpty ? [UInt8(ascii: "@")] : address,
+            commonName: commonName
         ).client
     }
 
     /// Held by a JSON call until it ends, if their number is limited.
     package var slot: FairSemaphore.Permit?
 
-    package func makeCursor(_ operation: Operation) -> ReadCursor { ReadCursor(operation, client: turn, isNewRequest: true) }
+    package func makeCursor(_ operation: Operation) -> ReadCursor {
+        ReadCursor(operation, client: turn, isNewRequest: true)
+    }
 
     package var trace = RequestTrace()
     /// The metrics that the call is counted in, until it ends.
     private var metrics: CallMetrics?
-    /// Exists while the transport is given the response. A transport that needs time to send it takes the report and finishes it.
+    /// Exists while the transport is given the response. A transport that needs time to send it takes the report and
+    /// finishes it.
     package var report: RequestReport?
 
     /// A smaller response is sent at once.
@@ -128,24 +133,25 @@ package final class Caller {
             trace.responseBytes > Self.maxPromptResponseBytes || log.isSlow(trace, at: now)
         else { return nil }
         let user = (identity ?? v2Identity)?.user
-        let report = RequestReport(method: metrics.counts.path, trace, ready: now, address: address, user: user, log: log)
+        let report = RequestReport(
+            method: metrics.counts.path, trace, ready: now, address: address, user: user, log: log)
         report.error = error?.message
         // A cancelled call was in the middle of a step.
         report.hasStages = !isCancelled && (metrics.counts.requestType != nil || trace.operation != nil)
         return report
     }
 
-    /// Calls `body` once if the caller cancels before its response, or has already done so. Each step of a call replaces the
-    /// previous handler.
+    /// Calls `body` once if the caller cancels before its response, or has already done so. Each step of a call
+    /// replaces the previous handler.
     package func onCancel(_ body: @escaping () -> Void) {
         if isCancelled { body() } else { cancelHandler = body }
     }
 
-    /// Calls `body` when this member has applied everything that was acknowledged, or has failed to; never if the caller cancels
-    /// first.
+    /// Calls `body` when this member has applied everything that was acknowledged, or has failed to; never if the
+    /// caller cancels first.
     ///
-    /// The wait is withdrawn on cancellation. Without a quorum it lasts for seconds, and `body` retains the request, which the
-    /// memory budget no longer counts once its stream is reset.
+    /// The wait is withdrawn on cancellation. Without a quorum it lasts for seconds, and `body` retains the request,
+    /// which the memory budget no longer counts once its stream is reset.
     package func catchUp(_ replica: any ReplicaBackend, _ body: @escaping (Unavailable?) -> Void) {
         if isCancelled { return }
         lastWait += 1
@@ -196,10 +202,12 @@ package final class Caller {
         exchange.onClose { self.cancel() }
     }
 
-    /// An HTTP client that has disconnected looks like one that has only half-closed. After this time in a queue it counts as gone.
+    /// An HTTP client that has disconnected looks like one that has only half-closed. After this time in a queue it
+    /// counts as gone.
     private static let maxHalfClosedWait = TimeAmount.seconds(2)
 
-    /// Calls `body` now or when it is this caller's turn; never if it cancels first. The turn lasts until the permit is released.
+    /// Calls `body` now or when it is this caller's turn; never if it cancels first. The turn lasts until the permit is
+    /// released.
     ///
     /// - Returns: The wait, if there is one. Ending it gives up the place in the queue.
     @discardableResult
@@ -212,7 +220,9 @@ package final class Caller {
         var wait: Int?
         let permit = semaphore.acquire(from: turn, on: loop) { [self, start = loop.now] permit in
             endWait(wait)
-            if let exchange, exchange.isInputClosed, loop.now - start > Self.maxHalfClosedWait { return exchange.abort() }
+            if let exchange, exchange.isInputClosed, loop.now - start > Self.maxHalfClosedWait {
+                return exchange.abort()
+            }
             body(permit)
         }
         if permit.isGranted { body(permit) } else { wait = beginWait { extendLifetime(permit) } }
@@ -233,7 +243,7 @@ package final class Caller {
         cancelHandler = nil
         undoOnCancel = nil
         account = nil
-     }
+    }
 
     package func cancel() {
         slot = nil

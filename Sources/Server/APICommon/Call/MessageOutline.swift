@@ -3,8 +3,8 @@ import SwiftProtobuf
 
 /// A few numbers about a protobuf message, which SwiftProtobuf reads without keeping the message's contents.
 ///
-/// An empty element of a list takes two bytes on the wire, and about a hundred once it is decoded. So the elements of an
-/// untrusted message are counted before it is decoded.
+/// An empty element of a list takes two bytes on the wire, and about a hundred once it is decoded. So the elements of
+/// an untrusted message are counted before it is decoded.
 package protocol MessageOutline: SwiftProtobuf.Message {}
 
 extension MessageOutline {

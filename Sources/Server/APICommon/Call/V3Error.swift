@@ -57,8 +57,8 @@ package struct V3Error: Error, Equatable {
         self.message = message
     }
 
-    /// The error as the lock and election services return it. In etcd they use an internal client, which loses the status code.
-    /// A client needs that code to repeat its call on another member.
+    /// The error as the lock and election services return it. In etcd they use an internal client, which loses the
+    /// status code. A client needs that code to repeat its call on another member.
     package var withoutCode: V3Error { self == V3Error(.servedByOthers) ? self : V3Error(.unknown, message) }
 
     /// The error as Go formats it, which etcd uses as the cancel reason of a watch.
@@ -144,7 +144,8 @@ extension V3Error {
     package static let tooManyLearners = V3Error(.failedPrecondition, "etcdserver: too many learner members in cluster")
     package static let notLeader = V3Error(.failedPrecondition, "etcdserver: not leader")
     package static let badTransferee = V3Error(.failedPrecondition, "etcdserver: bad leader transferee")
-    package static let downgradeTargetInvalid = V3Error(.invalidArgument, "etcdserver: invalid downgrade target version")
+    package static let downgradeTargetInvalid = V3Error(
+        .invalidArgument, "etcdserver: invalid downgrade target version")
     package static let noDowngrade = V3Error(.failedPrecondition, "etcdserver: no inflight downgrade job")
     package static let unhealthy = V3Error(.unavailable, "etcdserver: unhealthy cluster")
 }
@@ -155,9 +156,11 @@ extension V3Error {
     package static let stopped = V3Error(.unavailable, "etcdserver: server stopped")
     package static let timedOut = V3Error(.unavailable, "etcdserver: request timed out")
 
-    /// A Go client retries on another member only if the code is that of its own etcd version. Other clients retry Unavailable.
+    /// A Go client retries on another member only if the code is that of its own etcd version. Other clients retry
+    /// Unavailable.
     package static func notForLearners(_ caller: Caller) -> V3Error {
-        V3Error(caller.expects36Errors ? .failedPrecondition : .unavailable, "etcdserver: rpc not supported for learner")
+        V3Error(
+            caller.expects36Errors ? .failedPrecondition : .unavailable, "etcdserver: rpc not supported for learner")
     }
 
     package init(_ reason: Unavailable) {
@@ -175,11 +178,13 @@ extension V3Error {
         case .diskHangs: self.init(.unavailable, "etcdserver: the disk of this member does not answer")
         case .lagging: self.init(.unavailable, "etcdserver: this member lags far behind the others")
         case .unheard: self.init(.unavailable, "etcdserver: the leader does not hear this member")
-        // With this message, etcd's clientv3 knows that nothing was done and retries on another member, even for writes.
+        // With this message, etcd's clientv3 knows that nothing was done and retries on another member, even for
+        // writes.
         case .servedByOthers: self.init(.unavailable, "there is no connection available")
         case .corrupt: self = .corrupt
         case .overloaded: self = .tooManyRequests
-        case .exceedsBudget(let reason): self.init(.resourceExhausted, "etcdserver: \(reason) for this member's --memory-budget")
+        case .exceedsBudget(let reason):
+            self.init(.resourceExhausted, "etcdserver: \(reason) for this member's --memory-budget")
         case .failed(let reason): self.init(.internal, "etcdserver: \(reason)")
         }
     }
@@ -193,9 +198,11 @@ extension V3Error {
     package static let authenticationFailed = V3Error(
         .invalidArgument, "etcdserver: authentication failed, invalid user ID or password")
     package static let permissionNotGiven = V3Error(.invalidArgument, "etcdserver: permission not given")
-    /// Whether the error depends on this member's applied state, which may lag behind a change that another member has already
-    /// acknowledged.
-    package var mayBeStale: Bool { self == .permissionDenied || self == .noSpace || self == .corrupt || self == .userEmpty }
+    /// Whether the error depends on this member's applied state, which may lag behind a change that another member has
+    /// already acknowledged.
+    package var mayBeStale: Bool {
+        self == .permissionDenied || self == .noSpace || self == .corrupt || self == .userEmpty
+    }
 
     package static let permissionDenied = V3Error(.permissionDenied, "etcdserver: permission denied")
     package static let authenticationOff = V3Error(.failedPrecondition, "etcdserver: authentication is not enabled")

@@ -6,8 +6,8 @@ import HTTPTransport
 import Logging
 import NIOCore
 
-/// Streams a file or a backup as a response body. Each chunk is read on the thread pool after the previous one has been written
-/// to the socket.
+/// Streams a file or a backup as a response body. Each chunk is read on the thread pool after the previous one has been
+/// written to the socket.
 ///
 /// Only a few such transfers may run at a time, so a slow client is disconnected when others are waiting for its slot.
 package final class FileTransfer {
@@ -26,7 +26,9 @@ package final class FileTransfer {
     ///   - exchange: An exchange whose headers have been sent, with the source's size as the content length.
     ///   - hasWaiter: Whether another request is waiting for this transfer to end. Polled at most once a second.
     ///   - done: Called exactly once, even if the client disconnects.
-    package init(_ source: CopySource, on exchange: HTTPExchange, hasWaiter: @escaping () -> Bool, done: @escaping () -> Void) {
+    package init(
+        _ source: CopySource, on exchange: HTTPExchange, hasWaiter: @escaping () -> Bool, done: @escaping () -> Void
+    ) {
         self.source = source
         self.exchange = exchange
         self.hasWaiter = hasWaiter
@@ -81,7 +83,8 @@ package final class FileTransfer {
 }
 
 extension CopySource {
-    /// Logs who receives this copy of all keys and password hashes. Call it before the first byte, since a part may be all they want.
+    /// Logs who receives this copy of all keys and password hashes. Call it before the first byte, since a part may be
+    /// all they want.
     ///
     /// - Parameter recipient: The address, with the user or the member if there is one.
     package func logDownload(by recipient: [UInt8], through route: String) {

@@ -10,7 +10,8 @@ package enum FormEncoding {
         package init(_ cause: String) { self.cause = Array(cause.utf8) }
     }
 
-    /// Returns the next pair without decoding it. A name without `=` has an empty value, and empty segments are skipped.
+    /// Returns the next pair without decoding it. A name without `=` has an empty value, and empty segments are
+    /// skipped.
     ///
     /// - Parameter offset: The position to continue from; initially zero.
     /// - Returns: Nil at the end.
@@ -44,7 +45,8 @@ package enum FormEncoding {
             case UInt8(ascii: "+"):
                 decoded.append(UInt8(ascii: " "))
             case UInt8(ascii: "%"):
-                guard index + 1 < text.count, let high = Hex.value(text[index]), let low = Hex.value(text[index + 1]) else {
+                guard index + 1 < text.count, let high = Hex.value(text[index]), let low = Hex.value(text[index + 1])
+                else {
                     let escape = text.extracting((index - 1)..<min(index + 2, text.count)).array
                     throw SyntaxError("invalid URL escape \(GoFormat.quoted(escape))")
                 }

@@ -14,7 +14,9 @@ package enum HTTPResponses {
     }
 
     /// - Parameter allowed: Nil where etcd sends no `Allow` header.
-    package static func methodNotAllowed(_ exchange: HTTPExchange, allowed: StaticString?, clusterID: HTTPFieldList = []) {
+    package static func methodNotAllowed(
+        _ exchange: HTTPExchange, allowed: StaticString?, clusterID: HTTPFieldList = []
+    ) {
         let allow: HTTPFieldList = allowed.map { [("Allow", "\($0)")] } ?? []
         exchange.respond(.methodNotAllowed, .text, body: methodBody, fields: allow + clusterID + noSniff)
     }
@@ -64,7 +66,9 @@ package enum HTTPResponses {
         message(exchange, .unauthorized, "Insufficient credentials")
     }
 
-    package static func json(_ exchange: HTTPExchange, _ status: HTTPStatus, _ body: ByteBuffer, clusterID: HTTPFieldList = []) {
+    package static func json(
+        _ exchange: HTTPExchange, _ status: HTTPStatus, _ body: ByteBuffer, clusterID: HTTPFieldList = []
+    ) {
         exchange.respond(status, .json, body: body, fields: clusterID)
     }
 

@@ -28,8 +28,9 @@ extension ByteBuffer {
     }
 
     /// Writes `null` for nil, as Go's encoder does.
-    package mutating func writeJSONArray<Item>(_ items: [Item]?, after prefix: StaticString, _ write: (inout Self, Item) -> Void)
-    {
+    package mutating func writeJSONArray<Item>(
+        _ items: [Item]?, after prefix: StaticString, _ write: (inout Self, Item) -> Void
+    ) {
         writeStaticString(prefix)
         writeStaticString(items == nil ? "null" : "[")
         guard let items else { return }

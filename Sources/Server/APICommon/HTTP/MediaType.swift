@@ -68,8 +68,8 @@ package enum MediaType {
 
     private static let invalidParameter = FormEncoding.SyntaxError("mime: invalid media parameter")
 
-    /// Whether `/v2/members` accepts the type. As in etcd, it must be exactly `application/json`, or that in any letter case
-    /// followed by a semicolon.
+    /// Whether `/v2/members` accepts the type. As in etcd, it must be exactly `application/json`, or that in any letter
+    /// case followed by a semicolon.
     package static func isJSON(_ type: [UInt8]) -> Bool {
         guard let semicolon = type.firstIndex(of: UInt8(ascii: ";")) else {
             return type.span.equals("application/json")

@@ -1,7 +1,7 @@
 import Synchronization
 
-/// The revisions at which recently granted Lock and Campaign calls of this member wrote their keys. No cancellation can delete a
-/// key that is still at such a revision.
+/// The revisions at which recently granted Lock and Campaign calls of this member wrote their keys. No cancellation can
+/// delete a key that is still at such a revision.
 ///
 /// A revision belongs to one key, so a forgotten entry or a collision of hashes costs only a write.
 package final class GrantedClaims: Sendable {

@@ -19,7 +19,8 @@ package final class SharedClientState: Sendable {
     /// Writes with `ignore_value`.
     package let valueCopies = FairSemaphore(limit: 16)
     package let traffic = TrafficMonitor()
-    /// etcd's gateway sends all JSON calls over one gRPC connection, so `--max-concurrent-streams` covers them together.
+    /// etcd's gateway sends all JSON calls over one gRPC connection, so `--max-concurrent-streams` covers them
+    /// together.
     package let jsonCalls: FairSemaphore?
     let slowRequestLines = Mutex(LogLineBudget())
 

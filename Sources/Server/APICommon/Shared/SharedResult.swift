@@ -1,7 +1,7 @@
 import ReplicaRuntime
 
-/// Computes an expensive value once for all requests that wait for it, and passes it to them in time slices. A request never gets a
-/// value whose computation began before it arrived. Confined to one event loop.
+/// Computes an expensive value once for all requests that wait for it, and passes it to them in time slices. A request
+/// never gets a value whose computation began before it arrived. Confined to one event loop.
 package final class SharedResult<Value> {
     package typealias Computation = (@escaping (Value) -> Void) -> Void
 
@@ -12,7 +12,8 @@ package final class SharedResult<Value> {
 
     /// - Parameter compute: Must be the same for all requests.
     package func get(
-        on replica: (any ReplicaBackend)?, computedBy compute: @escaping Computation, completion: @escaping (Value) -> Void
+        on replica: (any ReplicaBackend)?, computedBy compute: @escaping Computation,
+        completion: @escaping (Value) -> Void
     ) {
         waiting.append(completion)
         if !isRunning { run(compute) { body in if let replica { replica.scheduleBulkWork(body) } else { body() } } }

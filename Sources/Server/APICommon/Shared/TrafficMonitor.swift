@@ -4,9 +4,11 @@ import InspectProto
 import MVCC
 import Synchronization
 
-/// Counts key requests by prefix and by client while `etclitectl top` runs. All loops share it, and take a lock only while there is a sample.
+/// Counts key requests by prefix and by client while `etclitectl top` runs. All loops share it, and take a lock only
+/// while there is a sample.
 package final class TrafficMonitor: Sendable {
-    /// Counters by name, in bounded memory. When there are too many names, the least busy ones are summed under no name.
+    /// Counters by name, in bounded memory. When there are too many names, the least busy ones are summed under no
+    /// name.
     package struct Table {
         private var counts: [Inspect.Traffic.Name: Inspect.Traffic.Counts] = [:]
 
@@ -15,7 +17,9 @@ package final class TrafficMonitor: Sendable {
 
         package mutating func add(_ added: Inspect.Traffic.Counts, to name: Inspect.Traffic.Name) {
             counts[name, default: .init()].add(added)
-            if counts.count > Self.maxNames { counts = Dictionary(rows.map { ($0.name, $0.counts) }) { first, _ in first } }
+            if counts.count > Self.maxNames {
+                counts = Dictionary(rows.map { ($0.name, $0.counts) }) { first, _ in first }
+            }
         }
 
         package var rows: [Inspect.Traffic.Row] {
@@ -75,7 +79,8 @@ package final class TrafficMonitor: Sendable {
         case .range(let request): [(request.range.start, false, 0)]
         case .put(let request): [(request.key, true, request.value.count)]
         case .delete(let request): [(request.range.start, true, 0)]
-        case .txn(let txn): txn.compares.map { ($0.range.start, false, 0) } + (txn.success + txn.failure).flatMap(accesses)
+        case .txn(let txn):
+            txn.compares.map { ($0.range.start, false, 0) } + (txn.success + txn.failure).flatMap(accesses)
         }
     }
 
@@ -87,7 +92,8 @@ package final class TrafficMonitor: Sendable {
         let host = Array(address[..<(address.lastIndex(of: UInt8(ascii: ":")) ?? address.endIndex)])
         let client = Requester(user: user.map { Array($0.prefix(Self.maxNameBytes)) }, address: host).client
         for sample in samples.withLock({ $0 }) {
-            let groups = Dictionary(grouping: accesses) { Self.prefix(of: $0.key, depth: sample.depth) }.mapValues(counts)
+            let groups = Dictionary(grouping: accesses) { Self.prefix(of: $0.key, depth: sample.depth) }.mapValues(
+                counts)
             let total = counts(accesses)
             sample.tables.withLock { tables in
                 for (prefix, group) in groups { tables.prefixes.add(group, to: .init(space, prefix)) }
@@ -96,8 +102,8 @@ package final class TrafficMonitor: Sendable {
         }
     }
 
-    /// The key up to the slash that ends its first `depth` directories, or all of them if it has fewer. A key without a directory
-    /// stands for itself.
+    /// The key up to the slash that ends its first `depth` directories, or all of them if it has fewer. A key without a
+    /// directory stands for itself.
     static func prefix(of key: [UInt8], depth: Int) -> [UInt8] {
         let head = key.prefix(maxNameBytes)
         let slashes = head.indices.dropFirst().filter { head[$0] == UInt8(ascii: "/") }

@@ -4,8 +4,8 @@ import MVCC
 import NIOCore
 import SwiftProtobuf
 
-/// A request that has its result, and that is slow or may become so while its response is sent. Confined to the replica's event
-/// loop.
+/// A request that has its result, and that is slow or may become so while its response is sent. Confined to the
+/// replica's event loop.
 package final class RequestReport {
     /// The request and the response without their values. A count that does not apply is -1, as in etcd.
     package struct Summary {

@@ -1,8 +1,8 @@
 import GoCompat
 import MVCC
 
-/// A request in the text form of etcd's log, such as `key:"a" range_end:"b" limit:500`. It has the sizes of values instead of the
-/// values, and its length is bounded.
+/// A request in the text form of etcd's log, such as `key:"a" range_end:"b" limit:500`. It has the sizes of values
+/// instead of the values, and its length is bounded.
 package struct RequestText {
     static let maxKeyBytes = 256
     /// No further part of a transaction starts after this length.

@@ -45,7 +45,8 @@ package struct RequestTrace {
         lastStep = (end, timing.dispatched != nil && timing.completed != nil)
     }
 
-    /// The duration that etcd compares with `--warning-apply-duration`: all of a read, but of a write only its execution.
+    /// The duration that etcd compares with `--warning-apply-duration`: all of a read, but of a write only its
+    /// execution.
     ///
     /// - Parameter ready: The time at which the response existed.
     func applyDuration(ready: MonotonicTime) -> Int64 { isReadOnly ? ready - start : execution }

@@ -13,13 +13,13 @@ package struct SlowRequestThresholds: Equatable, Sendable {
 
     package init() {}
 
-    /// A larger response is logged however fast it was, since it delays other requests. An operator who raises the time limit
-    /// wants fewer lines, so that turns this off.
+    /// A larger response is logged however fast it was, since it delays other requests. An operator who raises the time
+    /// limit wants fewer lines, so that turns this off.
     var responseBytes: Int { unaryNanoseconds > Self().unaryNanoseconds ? .max : 16 << 20 }
 }
 
-/// Logs slow requests with etcd's messages and fields, and adds the user and where the time went. Confined to the replica's event
-/// loop.
+/// Logs slow requests with etcd's messages and fields, and adds the user and where the time went. Confined to the
+/// replica's event loop.
 package final class SlowRequestLog {
     private let thresholds: SlowRequestThresholds
     private let write: (ZapEntry) -> Void
@@ -32,7 +32,8 @@ package final class SlowRequestLog {
     package private(set) var slowReads: UInt64 = 0
 
     package init(
-        _ thresholds: SlowRequestThresholds, shared: SharedClientState = SharedClientState(), write: @escaping (ZapEntry) -> Void
+        _ thresholds: SlowRequestThresholds, shared: SharedClientState = SharedClientState(),
+        write: @escaping (ZapEntry) -> Void
     ) {
         self.shared = shared
         self.thresholds = thresholds
@@ -49,7 +50,8 @@ package final class SlowRequestLog {
         let end = WallClock.monotonic
         let took = trace.applyDuration(ready: report.ready)
         let isSlowApply = took > thresholds.applyNanoseconds
-        let isSlowCall = end - trace.start > thresholds.unaryNanoseconds || trace.responseBytes > thresholds.responseBytes
+        let isSlowCall =
+            end - trace.start > thresholds.unaryNanoseconds || trace.responseBytes > thresholds.responseBytes
         guard isSlowApply || isSlowCall else { return }
         total += 1
         if isSlowApply, trace.isReadOnly { slowReads += 1 }
@@ -63,7 +65,8 @@ package final class SlowRequestLog {
             var entry = ZapEntry(
                 "apply request took too long",
                 [
-                    "took": Duration.nanoseconds(took), "expected-duration": Duration.nanoseconds(thresholds.applyNanoseconds),
+                    "took": Duration.nanoseconds(took),
+                    "expected-duration": Duration.nanoseconds(thresholds.applyNanoseconds),
                     "prefix": trace.isReadOnly ? (summary.isTransaction ? "read-only txn " : "read-only range ") : "",
                     "request": summary.request,
                     "response": summary.responseBytes > 0 ? "\(count)size:\(summary.responseBytes)" : "",
@@ -78,7 +81,8 @@ package final class SlowRequestLog {
                 [
                     "start time": RFC3339(nanoseconds: WallClock.systemTime - (end - trace.start)).text(.microseconds),
                     "time spent": Duration.nanoseconds(end - trace.start), "remote": report.remote,
-                    "response type": report.method, "request count": summary.requestCount, "request size": trace.requestBytes,
+                    "response type": report.method, "request count": summary.requestCount,
+                    "request size": trace.requestBytes,
                     "response count": summary.responseCount, "response size": summary.responseBytes,
                     "request content": summary.request,
                 ])
@@ -95,7 +99,8 @@ package final class SlowRequestLog {
             let send = trace.send(ready: report.ready, end: end)
             let queue = end - trace.start - trace.consensus - trace.fsync - trace.apply - send
             let stages = [
-                ("queue", queue), ("consensus", trace.consensus), ("fsync", trace.fsync), ("apply", trace.apply), ("send", send),
+                ("queue", queue), ("consensus", trace.consensus), ("fsync", trace.fsync), ("apply", trace.apply),
+                ("send", send),
             ]
             for (name, nanoseconds) in stages { entry.add(name, Duration.nanoseconds(max(0, nanoseconds))) }
         }

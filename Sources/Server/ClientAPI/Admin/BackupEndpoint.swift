@@ -9,8 +9,8 @@ import V2API
 struct BackupEndpoint {
     let replica: any ReplicaBackend
 
-    /// - Parameter isStillAllowed: Checked when the copy is ready, because it may contain entries applied since the request
-    ///   arrived.
+    /// - Parameter isStillAllowed: Checked when the copy is ready, because it may contain entries applied since the
+    ///   request arrived.
     func respond(to client: [UInt8], on exchange: HTTPExchange, isStillAllowed: @escaping () -> Bool) {
         let token = replica.backup { result in
             switch result {

@@ -16,7 +16,8 @@ struct DebugEndpoint {
         body.writeString(",\n\"file_descriptor_limit\": \(process.descriptorLimit)")
         body.writeString(",\n\"memstats\": {\"Sys\":\(process.virtualBytes),\"HeapInuse\":\(process.residentBytes)}")
         let state = status.isLeader ? "StateLeader" : "StateFollower"
-        body.writeString(",\n\"raft.status\": {\"id\":\"\(String(status.memberID, radix: 16))\",\"term\":\(status.term)")
+        body.writeString(
+            ",\n\"raft.status\": {\"id\":\"\(String(status.memberID, radix: 16))\",\"term\":\(status.term)")
         body.writeString(",\"commit\":\(status.commitIndex),\"lead\":\"\(String(status.leader, radix: 16))\"")
         body.writeString(",\"raftState\":\"\(state)\",\"applied\":\(status.appliedIndex)}\n}\n")
         exchange.respond(.ok, .json, body: body)

@@ -16,7 +16,8 @@ final class HealthProbe {
     var isHealing = false
     private(set) var successes: UInt64 = 0
     private(set) var failures: UInt64 = 0
-    /// The reads that have outlasted `timeout`. Withdrawing them would not take them out of a stalled apply thread's queue.
+    /// The reads that have outlasted `timeout`. Withdrawing them would not take them out of a stalled apply thread's
+    /// queue.
     private var overdueReads = 0
 
     /// A key that is never created, so that the read is one lookup and no listing. "Not found" counts as success.
@@ -54,8 +55,8 @@ final class HealthProbe {
 
     private var isCorrupt: Bool { replica?.isQuarantined == true || alarms.contains { $0.kind == .corrupt } }
 
-    /// The alarm or the fault of this member's files that fails the liveness probe too, if any. A restart cures neither a
-    /// hanging disk nor a lag.
+    /// The alarm or the fault of this member's files that fails the liveness probe too, if any. A restart cures neither
+    /// a hanging disk nor a lag.
     private func localProblem(excluding excluded: Set<String>) -> String? {
         if isCorrupt, !excluded.contains("CORRUPT") { return "ALARM CORRUPT" }
         let fault = replica?.status.fault
@@ -85,7 +86,11 @@ final class HealthProbe {
                 return
             }
             timer.cancel()
-            if case .unavailable(let reason) = result.outcome { complete(V3Error(reason).message) } else { complete(nil) }
+            if case .unavailable(let reason) = result.outcome {
+                complete(V3Error(reason).message)
+            } else {
+                complete(nil)
+            }
         }
     }
 
@@ -93,7 +98,8 @@ final class HealthProbe {
     func problem(with check: ReadinessHandler.Check) -> String? {
         switch check {
         case .dataCorruption: isCorrupt ? "alarm activated: CORRUPT" : nil
-        // This is the liveness check. A restart does not help a member that waits for a quorum, and begins a healing again.
+        // This is the liveness check. A restart does not help a member that waits for a quorum, and begins a healing
+        // again.
         case .serializableRead: nil
         case .linearizableRead: replica?.status.fault.map { V3Error($0).message }
         case .nonLearner: replica?.isLearner == true ? "not supported for learner" : nil

@@ -14,7 +14,9 @@ package struct HistoryMetrics {
     package func write(into page: inout ByteBuffer) {
         page.writeMetric(
             "etclite_backup_age_seconds", .gauge, age(status.backupTime),
-            help: "Time since this member last made and verified a backup or a base snapshot, in seconds; +Inf if unknown.")
+            help:
+                "Time since this member last made and verified a backup or a base snapshot, in seconds; +Inf if unknown."
+        )
         if let window = status.window { writeHistory(window, into: &page) }
         if !status.destinations.isEmpty { writeArchive(into: &page) }
     }
@@ -26,7 +28,9 @@ package struct HistoryMetrics {
         func write(_ name: String, _ kind: MetricKind, _ value: String, help: String) {
             page.writeMetric("etclite_history_" + name, kind, value, help: help)
         }
-        write("oldest_index", .gauge, "\(window.start.index)", help: "Log index after which the history has every change.")
+        write(
+            "oldest_index", .gauge, "\(window.start.index)", help: "Log index after which the history has every change."
+        )
         write("newest_index", .gauge, "\(window.end.index)", help: "Index of the last log entry in the history.")
         write(
             "oldest_timestamp_seconds", .gauge, seconds(window.start.time),
@@ -41,12 +45,15 @@ package struct HistoryMetrics {
         write(
             "limited_by_size", .gauge, status.isLimitedBySize ? "1" : "0",
             help: "Whether the size limit has removed changes that are still within the retention (1) or not (0).")
-        write("gaps_total", .counter, "\(status.gaps)", help: "Number of times that recording the history was interrupted.")
+        write(
+            "gaps_total", .counter, "\(status.gaps)",
+            help: "Number of times that recording the history was interrupted.")
         write(
             "failures_total", .counter, "\(status.failures)",
             help: "Number of history files that were unusable, and of base snapshots that could not be made.")
         write(
-            "base_index", .gauge, "\(status.baseIndex ?? 0)", help: "Log index of the newest local base snapshot; 0 without one.")
+            "base_index", .gauge, "\(status.baseIndex ?? 0)",
+            help: "Log index of the newest local base snapshot; 0 without one.")
         write(
             "base_age_seconds", .gauge, age(status.baseTime),
             help: "Age of the newest local base snapshot, in seconds; +Inf without one.")
@@ -58,19 +65,27 @@ package struct HistoryMetrics {
     private func writeArchive(into page: inout ByteBuffer) {
         func write(_ name: String, _ kind: MetricKind, help: String, _ value: (ArchiverStatus.Destination) -> String) {
             page.writeMetric(
-                "etclite_archive_" + name, kind, status.destinations.map { ("destination", $0.name, value($0)) }, help: help)
+                "etclite_archive_" + name, kind, status.destinations.map { ("destination", $0.name, value($0)) },
+                help: help)
         }
-        write("newest_index", .gauge, help: "Index of the newest log entry that this member has archived.") { "\($0.index)" }
-        write("newest_entry_age_seconds", .gauge, help: "Age of the newest archived log entry, in seconds; it grows while idle.")
-        {
+        write("newest_index", .gauge, help: "Index of the newest log entry that this member has archived.") {
+            "\($0.index)"
+        }
+        write(
+            "newest_entry_age_seconds", .gauge,
+            help: "Age of the newest archived log entry, in seconds; it grows while idle."
+        ) {
             age($0.index > 0 ? $0.time : nil)
         }
-        write("lag_seconds", .gauge, help: "Time for which the oldest unarchived entry or base snapshot has waited, in seconds.")
-        {
+        write(
+            "lag_seconds", .gauge,
+            help: "Time for which the oldest unarchived entry or base snapshot has waited, in seconds."
+        ) {
             seconds($0.lag)
         }
         write(
-            "restorable", .gauge, help: "Whether the newest archived entry follows a base snapshot without a gap (1) or not (0)."
+            "restorable", .gauge,
+            help: "Whether the newest archived entry follows a base snapshot without a gap (1) or not (0)."
         ) {
             $0.isRestorable ? "1" : "0"
         }

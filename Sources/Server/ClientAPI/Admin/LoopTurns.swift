@@ -6,7 +6,8 @@ import ReplicaRuntime
 
 /// Measures the longest turn of each event loop: the CPU time that its thread spends between two polls of its sockets.
 ///
-/// SwiftNIO's own duration of a tick leaves out the socket handlers, and includes the time in which the thread had no core.
+/// SwiftNIO's own duration of a tick leaves out the socket handlers, and includes the time in which the thread had no
+/// core.
 package final class LoopTurns: NIOEventLoopMetricsDelegate {
     /// One loop's last reading of its CPU clock. Confined to that loop.
     private final class Reading {
@@ -52,9 +53,13 @@ package final class LoopTurns: NIOEventLoopMetricsDelegate {
     }
 
     func write(into page: inout ByteBuffer) {
-        let longest = records.withLockedValue { $0.map { ("loop", $0.key, "\(Double($0.value[0].nanoseconds) / 1e9)") } }
+        let longest = records.withLockedValue {
+            $0.map { ("loop", $0.key, "\(Double($0.value[0].nanoseconds) / 1e9)") }
+        }
         page.writeMetric(
             "etclite_loop_longest_turn_seconds", .gauge, longest.sorted { $0.1 < $1.1 },
-            help: "Most CPU time in seconds that an event loop has spent between two polls of its sockets in the last minute.")
+            help:
+                "Most CPU time in seconds that an event loop has spent between two polls of its sockets in the last minute."
+        )
     }
 }

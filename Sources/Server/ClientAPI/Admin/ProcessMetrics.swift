@@ -25,7 +25,9 @@ package struct ProcessMetrics {
             }
         }
         var limit = rlimit()
-        if getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 { descriptorLimit = UInt64(limit.rlim_cur) }
+        if getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 {
+            descriptorLimit = UInt64(limit.rlim_cur)
+        }
         openDescriptors = Self.countDescriptors()
     }
 
@@ -42,7 +44,8 @@ package struct ProcessMetrics {
         page.writeMetric(
             "process_max_fds", .gauge, descriptorLimit,
             help: "Maximum number of file descriptors that the process may open.")
-        page.writeMetricHeader("process_cpu_seconds_total", .counter, help: "CPU time that the process has used, in seconds.")
+        page.writeMetricHeader(
+            "process_cpu_seconds_total", .counter, help: "CPU time that the process has used, in seconds.")
         page.writeString("process_cpu_seconds_total \(Double(cpuMicroseconds) / 1e6)\n")
     }
 

@@ -11,8 +11,8 @@ import TLS
 import V2API
 import V3API
 
-/// Serves `/metrics` in the Prometheus text format. A metric with one of etcd's names has etcd's meaning, type, labels and buckets.
-/// docs/metrics.md lists them all.
+/// Serves `/metrics` in the Prometheus text format. A metric with one of etcd's names has etcd's meaning, type, labels
+/// and buckets. docs/metrics.md lists them all.
 final class PrometheusHandler {
     /// Nil until the replica exists; its metrics are zero until then.
     var replica: (any ReplicaBackend)?
@@ -33,7 +33,10 @@ final class PrometheusHandler {
     let health: HealthProbe
     let configuration: ClientAPIConfiguration
 
-    init(requests: RequestMetrics, health: HealthProbe, configuration: ClientAPIConfiguration, handlers: PrometheusHandlers) {
+    init(
+        requests: RequestMetrics, health: HealthProbe, configuration: ClientAPIConfiguration,
+        handlers: PrometheusHandlers
+    ) {
         self.handlers = handlers
         self.requests = requests
         self.health = health
@@ -41,7 +44,8 @@ final class PrometheusHandler {
     }
 
     func respond(on exchange: HTTPExchange) {
-        let make: SharedResult<ByteBuffer>.Computation = { [self, loop = exchange.eventLoop] in makePage(on: loop, completion: $0)
+        let make: SharedResult<ByteBuffer>.Computation = { [self, loop = exchange.eventLoop] in
+            makePage(on: loop, completion: $0)
         }
         pages.get(on: replica, computedBy: make) { if exchange.isOpen { exchange.respond(.ok, .prometheus, body: $0) } }
     }
@@ -49,7 +53,8 @@ final class PrometheusHandler {
     /// The future has nil if the count is slow, and the page then lacks that metric.
     private func countKeys(on loop: any EventLoop) -> EventLoopFuture<UInt64?> {
         guard let services else { return loop.makeSucceededFuture(nil) }
-        // The first count of a large store reads its whole key index, and the scrapes meanwhile must not start further ones.
+        // The first count of a large store reads its whole key index, and the scrapes meanwhile must not start further
+        // ones.
         if let keyCount { return keyCount }
         let count = loop.makePromise(of: UInt64?.self)
         let timer = loop.scheduleTask(in: Self.keyCountTimeout) { count.succeed(nil) }
@@ -87,13 +92,14 @@ final class PrometheusHandler {
         if let server = grpc?.server {
             own.receivedBytes = server.receivedBytes
             own.sentBytes = server.sentBytes
-         }
+        }
         return own
     }
 
     private func makePage(on loop: any EventLoop, completion: @escaping (ByteBuffer) -> Void) {
         // One loop counts for all, so that only one count runs at a time.
-        let count = handlers.firstHandler.map { first in first.eventLoop.flatSubmit { first.value.countKeys(on: first.eventLoop) }
+        let count = handlers.firstHandler.map { first in
+            first.eventLoop.flatSubmit { first.value.countKeys(on: first.eventLoop) }
         }
         let parts = (count?.hop(to: loop) ?? countKeys(on: loop)).flatMap { [handlers] in
             handlers.metrics(ofLoopsOtherThan: loop).and(value: $0)
@@ -133,9 +139,11 @@ final class PrometheusHandler {
             "etcd_server_has_leader", .gauge, status.leader == 0 ? 0 : 1,
             help: "Whether this member knows a leader (1) or not (0).")
         page.writeMetric(
-            "etcd_server_is_leader", .gauge, status.isLeader ? 1 : 0, help: "Whether this member is the leader (1) or not (0).")
+            "etcd_server_is_leader", .gauge, status.isLeader ? 1 : 0,
+            help: "Whether this member is the leader (1) or not (0).")
         page.writeMetric(
-            "etcd_server_is_learner", .gauge, isLearner ? 1 : 0, help: "Whether this member is a learner (1) or not (0).")
+            "etcd_server_is_learner", .gauge, isLearner ? 1 : 0,
+            help: "Whether this member is a learner (1) or not (0).")
         page.writeMetric(
             "etcd_server_id", .gauge, [("server_id", String(status.memberID, radix: 16), "1")],
             help: "Always 1, with the hexadecimal ID of this member as a label.")
@@ -146,7 +154,8 @@ final class PrometheusHandler {
             "etcd_server_proposals_committed_total", .gauge, status.commitIndex,
             help: "Index of the last log entry known to be committed.")
         page.writeMetric(
-            "etcd_server_proposals_applied_total", .gauge, status.appliedIndex, help: "Index of the last applied log entry.")
+            "etcd_server_proposals_applied_total", .gauge, status.appliedIndex,
+            help: "Index of the last applied log entry.")
         page.writeMetric(
             "etcd_server_proposals_pending", .gauge, counters.proposalsPending,
             help: "Number of proposals that are waiting for their result.")
@@ -156,7 +165,8 @@ final class PrometheusHandler {
         // A ReadIndex request can fail only by timing out without a quorum, so both metrics have the same value.
         for name in ["etcd_server_slow_read_indexes_total", "etcd_server_read_indexes_failed_total"] {
             page.writeMetric(
-                name, .counter, counters.readsFailed, help: "Number of linearizable reads whose ReadIndex request timed out.")
+                name, .counter, counters.readsFailed,
+                help: "Number of linearizable reads whose ReadIndex request timed out.")
         }
         page.writeMetric(
             "etcd_server_heartbeat_send_failures_total", .counter, counters.lateHeartbeats,
@@ -169,9 +179,11 @@ final class PrometheusHandler {
             "etcd_server_snapshot_apply_in_progress_total", .gauge, counters.isInstalling ? 1 : 0,
             help: "Whether a snapshot is being installed (1) or not (0).")
         page.writeMetric(
-            "etcd_server_health_success", .counter, totals.healthSuccesses, help: "Number of health checks that passed.")
+            "etcd_server_health_success", .counter, totals.healthSuccesses, help: "Number of health checks that passed."
+        )
         page.writeMetric(
-            "etcd_server_health_failures", .counter, totals.healthFailures, help: "Number of health checks that failed.")
+            "etcd_server_health_failures", .counter, totals.healthFailures, help: "Number of health checks that failed."
+        )
         ReadinessHandler.writeMetrics(totals.checks, into: &page)
         page.writeMetric(
             "etcd_server_version", .gauge, [("server_version", configuration.serverVersion, "1")],
@@ -182,7 +194,8 @@ final class PrometheusHandler {
                 [("cluster_version", cluster.split(separator: ".").prefix(2).joined(separator: "."), "1")],
                 help: "Always 1, with the cluster version as a label.")
         }
-        page.writeMetricHeader("etcd_server_feature_enabled", .gauge, help: "Whether a feature gate is on (1) or not (0).")
+        page.writeMetricHeader(
+            "etcd_server_feature_enabled", .gauge, help: "Whether a feature gate is on (1) or not (0).")
         for gate in configuration.featureGates {
             let labels = "name=\"\(gate.name)\",stage=\"\(gate.isBeta ? "BETA" : "ALPHA")\""
             page.writeString("etcd_server_feature_enabled{\(labels)} \(gate.isEnabled ? 1 : 0)\n")
@@ -216,13 +229,16 @@ final class PrometheusHandler {
         page.writeMetric(
             "etcd_disk_backend_snapshot_duration_seconds", counters.copies,
             help: "Time to copy the state database for a backup or snapshot, in seconds.")
-        page.writeMetricHeader("etcd_server_apply_duration_seconds", .histogram, help: "Time to apply a log entry, in seconds.")
+        page.writeMetricHeader(
+            "etcd_server_apply_duration_seconds", .histogram, help: "Time to apply a log entry, in seconds.")
         for (kind, durations) in zip(ApplyKind.allCases, counters.applies) {
             let labels: (String) -> String = { "op=\"\(kind.name)\",\($0),version=\"\(kind.isV2 ? "v2" : "v3")\"" }
-            page.writeHistograms("etcd_server_apply_duration_seconds", durations, isShownAtZero: kind == .put, labels: labels)
+            page.writeHistograms(
+                "etcd_server_apply_duration_seconds", durations, isShownAtZero: kind == .put, labels: labels)
         }
         page.writeMetric(
-            "etcd_disk_wal_write_bytes_total", .gauge, counters.logBytesWritten, help: "Payload bytes written to the Raft log.")
+            "etcd_disk_wal_write_bytes_total", .gauge, counters.logBytesWritten,
+            help: "Payload bytes written to the Raft log.")
         for prefix in ["etcd_mvcc_", "etcd_debugging_mvcc_"] {
             page.writeMetric(
                 prefix + "db_total_size_in_bytes", .gauge, counters.stateBytes,
@@ -230,7 +246,8 @@ final class PrometheusHandler {
         }
         let pinned = counters.pinnedWALBytes
         page.writeMetric(
-            "etclite_wal_pinned_bytes", .gauge, [("file", "log.db", "\(pinned.log)"), ("file", "tree.db", "\(pinned.tree)")],
+            "etclite_wal_pinned_bytes", .gauge,
+            [("file", "log.db", "\(pinned.log)"), ("file", "tree.db", "\(pinned.tree)")],
             help: "Size of a SQLite WAL while a long read keeps it from restarting, in bytes.")
     }
 
@@ -243,7 +260,8 @@ final class PrometheusHandler {
             "etcd_http_failed_total", .counter, help: "Number of v2 key requests that failed, excluding watches.")
         for (name, metrics) in methods {
             for failure in metrics.failed {
-                page.writeString("etcd_http_failed_total{code=\"\(failure.code)\",method=\"\(name)\"} \(failure.count)\n")
+                page.writeString(
+                    "etcd_http_failed_total{code=\"\(failure.code)\",method=\"\(name)\"} \(failure.count)\n")
             }
         }
         page.writeMetricHeader(
@@ -280,9 +298,12 @@ final class PrometheusHandler {
         let certificates = configuration.certificates()
         guard !certificates.isEmpty else { return }
         let now = Int(WallClock.systemTime / 1_000_000_000)
-        page.writeMetricHeader("etclite_tls_days_until_expiry", .gauge, help: "Time until a certificate in use expires, in days.")
+        page.writeMetricHeader(
+            "etclite_tls_days_until_expiry", .gauge, help: "Time until a certificate in use expires, in days.")
         for (port, certificate) in certificates {
-            for (kind, expires) in [("certificate", certificate.certificateExpires), ("authority", certificate.caExpires)] {
+            for (kind, expires) in [
+                ("certificate", certificate.certificateExpires), ("authority", certificate.caExpires),
+            ] {
                 guard let expires else { continue }
                 let days = Double(expires - now) / 86_400
                 page.writeString("etclite_tls_days_until_expiry{port=\"\(port)\",kind=\"\(kind)\"} \(days)\n")
@@ -292,7 +313,8 @@ final class PrometheusHandler {
             "etclite_tls_renewals_total", .counter, certificates.map { ("port", $0.port, String($0.metrics.renewals)) },
             help: "Number of successful reloads of the TLS files.")
         page.writeMetric(
-            "etclite_tls_renewal_failures_total", .counter, certificates.map { ("port", $0.port, String($0.metrics.failures)) },
+            "etclite_tls_renewal_failures_total", .counter,
+            certificates.map { ("port", $0.port, String($0.metrics.failures)) },
             help: "Number of reloads that found invalid TLS files.")
         if listener != nil {
             page.writeMetric(
@@ -310,11 +332,13 @@ final class PrometheusHandler {
             actions.map { ("action", $0.key, String($0.value.success &+ $0.value.fail)) }
         }
         page.writeMetric(
-            "etcd_debugging_store_reads_total", .counter, lines(["get": store.gets]), help: "Number of v2 reads on this member.")
+            "etcd_debugging_store_reads_total", .counter, lines(["get": store.gets]),
+            help: "Number of v2 reads on this member.")
         page.writeMetric(
             "etcd_debugging_store_writes_total", .counter,
             lines([
-                "set": store.sets, "create": store.creates, "update": store.updates, "compareAndSwap": store.compareAndSwaps,
+                "set": store.sets, "create": store.creates, "update": store.updates,
+                "compareAndSwap": store.compareAndSwaps,
                 "delete": store.deletes, "compareAndDelete": store.compareAndDeletes,
             ]), help: "Number of v2 writes that this member has applied.")
         page.writeMetric(
@@ -342,7 +366,9 @@ final class PrometheusHandler {
         page.writeMetric(
             "etcd_server_quota_backend_bytes", .gauge, context.cluster.maxStoreBytes,
             help: "Size limit of the state database, set by the quota or else by the disk, in bytes.")
-        if let keys { page.writeMetric("etcd_debugging_mvcc_keys_total", .gauge, keys, help: "Number of keys in the v3 store.") }
+        if let keys {
+            page.writeMetric("etcd_debugging_mvcc_keys_total", .gauge, keys, help: "Number of keys in the v3 store.")
+        }
         let counters = replica?.counters.mvcc ?? MVCCMetrics()
         // Monitoring templates for etcd 3.4 still use the second name.
         for prefix in ["etcd_mvcc_", "etcd_debugging_mvcc_"] {
@@ -361,7 +387,8 @@ final class PrometheusHandler {
             "etcd_debugging_mvcc_db_compaction_keys_total", .counter, counters.compactedRows,
             help: "Number of key versions that compactions have deleted.")
         page.writeMetric(
-            "etcd_debugging_mvcc_events_total", .counter, totals.v3.eventsSent, help: "Number of events sent to v3 watches."
+            "etcd_debugging_mvcc_events_total", .counter, totals.v3.eventsSent,
+            help: "Number of events sent to v3 watches."
         )
         page.writeMetric(
             "etcd_debugging_mvcc_pending_events_total", .gauge, 0,
@@ -369,10 +396,13 @@ final class PrometheusHandler {
         page.writeMetric(
             "etcd_debugging_auth_revision", .gauge, context.authorizer.backend.v3AuthStore.revision,
             help: "Revision of the v3 users and roles.")
-        page.writeMetric("etcd_debugging_lease_ttl_total", counters.leaseTTLs, help: "TTL of granted leases, in seconds.")
         page.writeMetric(
-            "etcd_debugging_mvcc_watch_stream_total", .gauge, counters.watchStreams, help: "Number of open v3 watch streams.")
-        page.writeMetric("etcd_debugging_mvcc_watcher_total", .gauge, counters.watches, help: "Number of open v3 watches.")
+            "etcd_debugging_lease_ttl_total", counters.leaseTTLs, help: "TTL of granted leases, in seconds.")
+        page.writeMetric(
+            "etcd_debugging_mvcc_watch_stream_total", .gauge, counters.watchStreams,
+            help: "Number of open v3 watch streams.")
+        page.writeMetric(
+            "etcd_debugging_mvcc_watcher_total", .gauge, counters.watches, help: "Number of open v3 watches.")
         page.writeMetric(
             "etcd_debugging_mvcc_slow_watcher_total", .gauge, counters.unsyncedWatches,
             help: "Number of v3 watches that are behind the current revision.")
@@ -393,19 +423,23 @@ final class PrometheusHandler {
         page.writeMetric(
             "etcd_network_client_grpc_sent_bytes_total", .counter, totals.sentBytes,
             help: "Size of all gRPC messages sent to clients, in bytes.")
-        CallMetricsWriter(methods: totals.methods, shared: totals.v3, slowRequests: totals.slowRequests).write(into: &page)
+        CallMetricsWriter(methods: totals.methods, shared: totals.v3, slowRequests: totals.slowRequests).write(
+            into: &page)
     }
 
     private func writeProcess(into page: inout ByteBuffer) {
         let process = ProcessMetrics()
         process.write(into: &page)
         page.writeMetric(
-            "os_fd_used", .gauge, process.openDescriptors, help: "Number of file descriptors that the process has open.")
+            "os_fd_used", .gauge, process.openDescriptors, help: "Number of file descriptors that the process has open."
+        )
         page.writeMetric(
-            "os_fd_limit", .gauge, process.descriptorLimit, help: "Maximum number of file descriptors that the process may open.")
+            "os_fd_limit", .gauge, process.descriptorLimit,
+            help: "Maximum number of file descriptors that the process may open.")
         guard let replica else { return }
         page.writeMetricHeader(
-            "process_start_time_seconds", .gauge, help: "Time at which the member started, in seconds since 1970-01-01 UTC.")
+            "process_start_time_seconds", .gauge,
+            help: "Time at which the member started, in seconds since 1970-01-01 UTC.")
         page.writeString("process_start_time_seconds \(Double(replica.status.startTime) / 1e9)\n")
     }
 
@@ -418,7 +452,8 @@ final class PrometheusHandler {
             "etclite_corrupt_files_kept", .gauge, replica?.counters.hasCorruptFiles == true ? 1 : 0,
             help: "Whether this member has healed and still keeps the corrupt files (1) or not (0).")
         guard let scrub = configuration.scrubber?.metrics else { return }
-        page.writeMetric("etclite_scrub_passes_total", .counter, scrub.passes, help: "Number of complete passes of the scrub.")
+        page.writeMetric(
+            "etclite_scrub_passes_total", .counter, scrub.passes, help: "Number of complete passes of the scrub.")
         page.writeMetric("etclite_scrub_bytes_total", .counter, scrub.bytes, help: "Bytes that the scrub has checked.")
         page.writeMetric(
             "etclite_scrub_last_pass_timestamp_seconds", .gauge, scrub.lastPassTime,
@@ -436,16 +471,20 @@ final class PrometheusHandler {
         guard let replica else { return }
         let localLabel = "Local=\"\(String(replica.status.memberID, radix: 16))\",Remote="
         let peers = replica.peers.map { (id: String($0.id, radix: 16), metrics: $0) }
-        page.writeMetricHeader("etcd_network_known_peers", .gauge, help: "Always 1, for each member including this one.")
+        page.writeMetricHeader(
+            "etcd_network_known_peers", .gauge, help: "Always 1, for each member including this one.")
         for member in replica.members {
             page.writeString("etcd_network_known_peers{\(localLabel)\"\(String(member.id, radix: 16))\"} 1\n")
         }
         page.writeMetric(
             "etclite_clock_offset_seconds", .gauge,
-            replica.counters.clockOffsets.map { ("member", String($0.member, radix: 16), "\(Double($0.nanoseconds) / 1e9)") },
+            replica.counters.clockOffsets.map {
+                ("member", String($0.member, radix: 16), "\(Double($0.nanoseconds) / 1e9)")
+            },
             help: "A member's system time minus the cluster's time of day, in seconds.")
         guard !peers.isEmpty else { return }
-        func write(_ name: String, _ kind: MetricKind, by label: String, help: String, _ value: (PeerRecord) -> UInt64) {
+        func write(_ name: String, _ kind: MetricKind, by label: String, help: String, _ value: (PeerRecord) -> UInt64)
+        {
             page.writeMetricHeader(name, kind, help: help)
             for peer in peers { page.writeString("\(name){\(label)\"\(peer.id)\"} \(value(peer.metrics))\n") }
         }
@@ -472,7 +511,8 @@ final class PrometheusHandler {
             "etcd_network_peer_received_failures_total", .counter, by: "From=",
             help: "Number of streams from the peer that were closed because of invalid input.", \.receiveFailures)
         write(
-            "etcd_network_peer_round_trip_time_seconds", by: "To=", help: "Round-trip time to the peer, in seconds.", \.roundTrips
+            "etcd_network_peer_round_trip_time_seconds", by: "To=", help: "Round-trip time to the peer, in seconds.",
+            \.roundTrips
         )
         write(
             "etcd_network_snapshot_send_inflights_total", .gauge, by: "To=",
@@ -490,7 +530,8 @@ final class PrometheusHandler {
             "etcd_network_snapshot_receive_inflights_total", .gauge, by: "From=",
             help: "Number of snapshots that are being received from the peer.", \.snapshots.receiving)
         write(
-            "etcd_network_snapshot_receive_success", .counter, by: "From=", help: "Number of snapshots received from the peer.",
+            "etcd_network_snapshot_receive_success", .counter, by: "From=",
+            help: "Number of snapshots received from the peer.",
             \.snapshots.received)
         write(
             "etcd_network_snapshot_receive_failures", .counter, by: "From=",

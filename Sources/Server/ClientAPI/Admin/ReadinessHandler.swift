@@ -3,8 +3,8 @@ import GoCompat
 import HTTPTransport
 import NIOCore
 
-/// Serves `/livez`, `/readyz` and the individual checks under them, like etcd since 3.5.11. `?exclude=NAME` skips a check, and
-/// `?verbose` also lists the checks that passed.
+/// Serves `/livez`, `/readyz` and the individual checks under them, like etcd since 3.5.11. `?exclude=NAME` skips a
+/// check, and `?verbose` also lists the checks that passed.
 final class ReadinessHandler {
     enum Check: String, CaseIterable {
         /// No member has raised the CORRUPT alarm.
@@ -58,14 +58,21 @@ final class ReadinessHandler {
     func respond(to request: HTTPRequest, _ probe: Probe, query: Range<Int>?, on exchange: HTTPExchange) {
         let query = ProbeQuery(request, query)
         // A single check cannot be excluded.
-        let included = probe.check.map { [$0] } ?? probe.endpoint.checks.filter { !query.excluded.contains($0.rawValue) }
+        let included =
+            probe.check.map { [$0] } ?? probe.endpoint.checks.filter { !query.excluded.contains($0.rawValue) }
         let respond = { [self] (quorumProblem: String?) in
-            let results = included.map { ($0, health.problem(with: $0) ?? ($0 == .linearizableRead ? quorumProblem : nil)) }
-            for (check, problem) in results { record(Probe(endpoint: probe.endpoint, check: check), hasPassed: problem == nil) }
+            let results = included.map {
+                ($0, health.problem(with: $0) ?? ($0 == .linearizableRead ? quorumProblem : nil))
+            }
+            for (check, problem) in results {
+                record(Probe(endpoint: probe.endpoint, check: check), hasPassed: problem == nil)
+            }
             finish(results, isVerbose: query.isVerbose, on: exchange)
         }
         // A member with a fault fails this check anyway, and its read would often wait for the whole timeout.
-        guard included.contains(.linearizableRead), health.problem(with: .linearizableRead) == nil else { return respond(nil) }
+        guard included.contains(.linearizableRead), health.problem(with: .linearizableRead) == nil else {
+            return respond(nil)
+        }
         health.confirmQuorum(on: exchange, respond)
     }
 
@@ -99,7 +106,8 @@ final class ReadinessHandler {
         for (name, type, counts) in rows {
             page.writeString("etcd_server_healthcheck{name=\"\(name)\",type=\"\(type)\"} \(counts.isPassing ? 1 : 0)\n")
         }
-        page.writeMetricHeader("etcd_server_healthchecks_total", .counter, help: "Number of times that a check passed or failed.")
+        page.writeMetricHeader(
+            "etcd_server_healthchecks_total", .counter, help: "Number of times that a check passed or failed.")
         for (name, type, counts) in rows {
             for (status, count) in [("error", counts.failures), ("success", counts.successes)] {
                 page.writeString(

@@ -12,8 +12,8 @@ import V3API
 
 /// Serves the routes below `/etclite/inspect/`: the history, the usage and the traffic. Confined to the event loop.
 ///
-/// A query waits for a ReadIndex round, authenticates its caller as the API of its keys does, and then runs on another thread
-/// with a copy of the users and roles. Its result is dropped if they have changed meanwhile.
+/// A query waits for a ReadIndex round, authenticates its caller as the API of its keys does, and then runs on another
+/// thread with a copy of the users and roles. Its result is dropped if they have changed meanwhile.
 final class InspectEndpoint {
     private let context: ServiceContext
     private var replica: any ReplicaBackend { context.replica }
@@ -26,7 +26,9 @@ final class InspectEndpoint {
     // MARK: History and usage
 
     func respond(to request: HTTPRequest, _ query: Inspect.Query, in space: KeySpace, on exchange: HTTPExchange) {
-        if case .tooLarge = request.bodyState { return Self.reject(exchange, Inspect.Failure(.invalid, "the body is too large")) }
+        if case .tooLarge = request.bodyState {
+            return Self.reject(exchange, Inspect.Failure(.invalid, "the body is too large"))
+        }
         let caller = JSONGateway.caller(request)
         caller.follow(exchange)
         // A client that has disconnected looks like one that has only half-closed.
@@ -38,7 +40,9 @@ final class InspectEndpoint {
                     query: query, space: space, body: request.body, isSerializable: isSerializable, user: user,
                     access: replica.authStores, origin: origin(for: user, in: space),
                     archiver: replica.archiverStatus)
-                caller.waitForTurn(at: context.shared.queries, on: context.loop) { self.run(work, caller, $0, on: exchange) }
+                caller.waitForTurn(at: context.shared.queries, on: context.loop) {
+                    self.run(work, caller, $0, on: exchange)
+                }
             }
         }
         let start = { [replica] in query == .status ? replica.refreshStatistics { admit() } : admit() }
@@ -46,13 +50,16 @@ final class InspectEndpoint {
         // First, so that a token or a permission that another member has just acknowledged is known here.
         caller.catchUp(replica) { reason in
             guard let reason else { return start() }
-            let advice = "check the cluster with `etclitectl endpoint health`, or query this member alone with --consistency s"
+            let advice =
+                "check the cluster with `etclitectl endpoint health`, or query this member alone with --consistency s"
             Self.reject(
-                exchange, reason == .overloaded ? .overloaded : .init(.unavailable, "\(V3Error(reason).message); \(advice)"))
+                exchange,
+                reason == .overloaded ? .overloaded : .init(.unavailable, "\(V3Error(reason).message); \(advice)"))
         }
     }
 
-    /// Calls `body` with the caller's name, which is nil for a guest or while the API's authentication is off; or responds.
+    /// Calls `body` with the caller's name, which is nil for a guest or while the API's authentication is off; or
+    /// responds.
     private func authenticate(
         _ request: HTTPRequest, _ caller: Caller, in space: KeySpace, on exchange: HTTPExchange,
         _ body: @escaping (AuthName?) -> Void
@@ -68,7 +75,9 @@ final class InspectEndpoint {
         }
         context.gate.authenticator.authenticate(request, of: caller, on: exchange) { [context] verdict in
             let access = context.replica.authStores
-            guard context.authorizer.policy.allows(.keys(.v2), in: access) else { return Self.reject(exchange, .denied) }
+            guard context.authorizer.policy.allows(.keys(.v2), in: access) else {
+                return Self.reject(exchange, .denied)
+            }
             // The v2 API accepts a proxy's certificate for its clients, but that grants them only the current keys.
             let isAnonymous = request.bytes(of: .authorization)?.isEmpty != false && caller.commonName.isEmpty
             switch isAnonymous ? .guest : verdict {
@@ -79,7 +88,8 @@ final class InspectEndpoint {
         }
     }
 
-    private func run(_ query: InspectQuery, _ caller: Caller, _ permit: FairSemaphore.Permit, on exchange: HTTPExchange) {
+    private func run(_ query: InspectQuery, _ caller: Caller, _ permit: FairSemaphore.Permit, on exchange: HTTPExchange)
+    {
         guard exchange.isOpen else { return }
         // A box, because the handler must be released on the event loop and the thread may hold the last reference.
         let handler = NIOLoopBoundBox<((Result<ByteBuffer, Inspect.Failure>) -> Void)?>(nil, eventLoop: context.loop)
@@ -105,7 +115,8 @@ final class InspectEndpoint {
             case .failure(let failure): Self.reject(exchange, failure)
             }
         }
-        // The result does not come from the replica. A round trip to it gives a connection loop permissions that are as new.
+        // The result does not come from the replica. A round trip to it gives a connection loop permissions that are as
+        // new.
         handler.value = { [replica] result in replica.refreshStatistics { respond(result) } }
     }
 
@@ -120,7 +131,8 @@ final class InspectEndpoint {
         let peers = replica.members.filter { withPeers && $0.id != own.memberID }
         return Inspect.Origin(
             cluster: own.clusterID, member: own.memberID,
-            peers: peers.map { Inspect.Peer(member: $0.id, clientURLs: $0.clientURLs) }, time: own.now, ttlTime: own.ttlNow)
+            peers: peers.map { Inspect.Peer(member: $0.id, clientURLs: $0.clientURLs) }, time: own.now,
+            ttlTime: own.ttlNow)
     }
 
     // MARK: Traffic
@@ -130,7 +142,9 @@ final class InspectEndpoint {
         guard request.body.readableBytes <= Self.maxSmallRequestBytes,
             let parameters = try? Inspect.Request(parsing: request.body),
             (0...Inspect.maxSampleMilliseconds).contains(parameters.milliseconds ?? 0)
-        else { return Self.reject(exchange, Inspect.Failure(.invalid, "the body or the duration of the sample is invalid")) }
+        else {
+            return Self.reject(exchange, Inspect.Failure(.invalid, "the body or the duration of the sample is invalid"))
+        }
         guard let sample = context.traffic.startSample(depth: parameters.depth ?? 2) else {
             return Self.reject(exchange, .overloaded)
         }
@@ -138,7 +152,8 @@ final class InspectEndpoint {
         let timer = context.loop.assumeIsolated().scheduleTask(in: duration) { [self] in
             context.traffic.end(sample)
             guard isStillAllowed() else { return Self.reject(exchange, .denied) }
-            let traffic = Inspect.Traffic(origin(withPeers: true), prefixes: sample.prefixes.rows, clients: sample.clients.rows)
+            let traffic = Inspect.Traffic(
+                origin(withPeers: true), prefixes: sample.prefixes.rows, clients: sample.clients.rows)
             Self.respond(exchange, ByteBuffer(bytes: Inspect.encode(traffic)))
         }
         exchange.onClose { [context] in
@@ -158,7 +173,9 @@ final class InspectEndpoint {
         let caller = JSONGateway.caller(request)
         caller.follow(exchange)
         let report = { [self] in
-            _ = caller.waitForTurn(at: context.shared.queries, on: context.loop) { self.reportForgetting($0, on: exchange) }
+            _ = caller.waitForTurn(at: context.shared.queries, on: context.loop) {
+                self.reportForgetting($0, on: exchange)
+            }
         }
         guard let index = parameters.upTo else { return report() }
         let client = Requester(user: user, address: request.remoteAddress).client
@@ -166,9 +183,11 @@ final class InspectEndpoint {
             switch result {
             case .done: report()
             case .denied: Self.reject(exchange, .denied)
-            case .rejected: Self.reject(exchange, .init(.invalid, "the members' states differ; run: etclitectl alarm list"))
+            case .rejected:
+                Self.reject(exchange, .init(.invalid, "the members' states differ; run: etclitectl alarm list"))
             case .unavailable(let reason):
-                Self.reject(exchange, .init(.unavailable, "\(V3Error(reason).message); it may still take effect; try again"))
+                Self.reject(
+                    exchange, .init(.unavailable, "\(V3Error(reason).message); it may still take effect; try again"))
             }
         }
         context.withdraw(token, onCancelOf: caller)
@@ -205,7 +224,8 @@ final class InspectEndpoint {
             case .done: reportUpgrade(on: exchange)
             case .rejected(let reason): Self.reject(exchange, .init(.invalid, reason))
             case .unavailable(let reason):
-                Self.reject(exchange, .init(.unavailable, "\(V3Error(reason).message); it may still take effect; try again"))
+                Self.reject(
+                    exchange, .init(.unavailable, "\(V3Error(reason).message); it may still take effect; try again"))
             case .idExists, .urlExists, .unknown, .removed:
                 Self.reject(exchange, .init(.invalid, "this member cannot propose format \(format); ask another one"))
             }
@@ -215,10 +235,12 @@ final class InspectEndpoint {
     private func reportUpgrade(on exchange: HTTPExchange) {
         context.cluster.upgradeStatus { status in
             let members = status.members.map {
-                Inspect.UpgradeReport.Member(id: $0.id, name: $0.name, release: $1?.release, latestFormat: $1?.latestFormat)
+                Inspect.UpgradeReport.Member(
+                    id: $0.id, name: $0.name, release: $1?.release, latestFormat: $1?.latestFormat)
             }
             let report = Inspect.UpgradeReport(
-                format: status.format, target: status.target, members: members, obstacles: status.obstacles(to: status.target))
+                format: status.format, target: status.target, members: members,
+                obstacles: status.obstacles(to: status.target))
             Self.respond(exchange, ByteBuffer(bytes: Inspect.encode(report)))
         }
     }
@@ -226,7 +248,9 @@ final class InspectEndpoint {
     // MARK: Responses
 
     private static func respond(_ exchange: HTTPExchange, _ body: ByteBuffer) {
-        if exchange.isOpen, !exchange.account.charge(.response, body.readableBytes) { return reject(exchange, .overloaded) }
+        if exchange.isOpen, !exchange.account.charge(.response, body.readableBytes) {
+            return reject(exchange, .overloaded)
+        }
         exchange.respond(.ok, .json, body: body)
     }
 

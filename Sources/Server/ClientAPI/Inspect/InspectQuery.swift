@@ -36,13 +36,18 @@ struct InspectQuery: Sendable {
         let visibility = KeyVisibility(request.keys(in: space), to: user, in: access)
         guard query == .status || query == .position || !visibility.isDenied else { throw .denied }
         let response: (any Encodable)?
-        do throws(HistoryError) { response = try respond(to: request, visibility, files) } catch { throw Inspect.Failure(error) }
-        guard let response else { throw Inspect.Failure(.invalid, "a parameter of the query is missing or out of range") }
+        do throws(HistoryError) { response = try respond(to: request, visibility, files) } catch {
+            throw Inspect.Failure(error)
+        }
+        guard let response else {
+            throw Inspect.Failure(.invalid, "a parameter of the query is missing or out of range")
+        }
         return ByteBuffer(bytes: Inspect.encode(response))
     }
 
     /// Returns nil for an invalid request.
-    private func respond(to request: Inspect.Request, _ visibility: KeyVisibility, _ files: Inspection) throws(HistoryError)
+    private func respond(to request: Inspect.Request, _ visibility: KeyVisibility, _ files: Inspection)
+        throws(HistoryError)
         -> (any Encodable)?
     {
         let keys = visibility.keysToScan
@@ -53,19 +58,23 @@ struct InspectQuery: Sendable {
         case .status:
             let (windows, current, problems) = try files.status()
             return Inspect.Status(
-                origin, isRecording: files.isRecording, current: current, windows: windows, problems: Array(problems.prefix(3)),
+                origin, isRecording: files.isRecording, current: current, windows: windows,
+                problems: Array(problems.prefix(3)),
                 archiver: archiver)
         case .position:
             guard let moment = request.moment else { return nil }
             return try files.position(at: moment, in: space)
         case .changes:
-            guard let after = request.after, let end = request.upTo, after <= end, request.skip ?? 0 >= 0 else { return nil }
+            guard let after = request.after, let end = request.upTo, after <= end, request.skip ?? 0 >= 0 else {
+                return nil
+            }
             let (changes, next) = try files.changes(
                 of: keys, where: filter, matching: request.filter(in: space),
                 from: ChangeCursor(after: after, skip: request.skip ?? 0), upTo: end, limit: limit
             ) { WallClock.monotonic > deadline }
             return Inspect.Changes(
-                changes, after: next.after, skip: next.skip, isFiltered: filter != nil, isPacked: request.acceptsPacked == true)
+                changes, after: next.after, skip: next.skip, isFiltered: filter != nil,
+                isPacked: request.acceptsPacked == true)
         case .differences:
             guard let after = request.after, let end = request.upTo, after <= end else { return nil }
             let page = try files.differences(of: keys, where: filter, after: after, upTo: end, limit: limit)
@@ -100,7 +109,8 @@ extension Inspect.Request {
             self.init()
             return
         }
-        guard !JSONObjects.hasMoreTokens(body, than: Self.maxTokens), let request: Self = Inspect.decode(body.readableBytesView)
+        guard !JSONObjects.hasMoreTokens(body, than: Self.maxTokens),
+            let request: Self = Inspect.decode(body.readableBytesView)
         else {
             throw Inspect.Failure(.invalid, "the body is not a JSON object with the parameters of a query")
         }

@@ -15,7 +15,8 @@ struct KeyVisibility: Sendable {
         self.access = access
     }
 
-    /// Nil if the caller may see all selected keys. That depends on permissions only, so it reveals nothing about existing keys.
+    /// Nil if the caller may see all selected keys. That depends on permissions only, so it reveals nothing about
+    /// existing keys.
     var filter: (([UInt8]) -> Bool)? {
         if keys.range.end == .single, allows(keys.range.start) { return nil }
         // No key is empty, so a permission for all keys starts at the zero byte.
@@ -25,8 +26,8 @@ struct KeyVisibility: Sendable {
         return { allows($0) }
     }
 
-    /// The selection, confined to the caller's permissions. `filter` alone is not enough: the duration of a scan shows how many keys
-    /// its range has, so a caller could spell out the names of other keys by halving ranges.
+    /// The selection, confined to the caller's permissions. `filter` alone is not enough: the duration of a scan shows
+    /// how many keys its range has, so a caller could spell out the names of other keys by halving ranges.
     var keysToScan: KeySelection {
         guard filter != nil else { return keys }
         var confined = keys
@@ -36,8 +37,8 @@ struct KeyVisibility: Sendable {
         return confined
     }
 
-    /// Moves a bound that lies among the hidden nodes of a v2 directory to their start. It then selects the same visible keys, but
-    /// cannot divide the hidden ones.
+    /// Moves a bound that lies among the hidden nodes of a v2 directory to their start. It then selects the same
+    /// visible keys, but cannot divide the hidden ones.
     func withoutHiddenName(_ bound: [UInt8]) -> [UInt8] {
         guard keys.space == .v2, !seesHiddenNodes, let start = startOfHiddenName(in: bound) else { return bound }
         return Array(bound[...start])
@@ -47,7 +48,8 @@ struct KeyVisibility: Sendable {
     private var readablePaths: [KeyRange] {
         let ranges = access.v2.readablePatterns(user).flatMap { pattern -> [KeyRange] in
             let range =
-                pattern.last == UInt8(ascii: "*") ? KeySelection(.v2, prefix: pattern.dropLast()).range : KeyRange(pattern)
+                pattern.last == UInt8(ascii: "*")
+                ? KeySelection(.v2, prefix: pattern.dropLast()).range : KeyRange(pattern)
             return range.start.last == UInt8(ascii: "/") ? [KeyRange(range.start.dropLast()), range] : [range]
         }
         // Two of them overlap only if one contains the other, and that one sorts first.
@@ -63,7 +65,9 @@ struct KeyVisibility: Sendable {
     private func allows(_ key: [UInt8]) -> Bool {
         guard keys.space == .v2 else { return access.v3.allows(user, .read, KeyRange(key)) }
         // The v2 API reads the same node with and without a trailing slash.
-        let isReadable = [key, key + [UInt8(ascii: "/")]].contains { access.v2.allows(user, .read, $0, recursive: false) }
+        let isReadable = [key, key + [UInt8(ascii: "/")]].contains {
+            access.v2.allows(user, .read, $0, recursive: false)
+        }
         return isReadable && (seesHiddenNodes || startOfHiddenName(in: key) == nil)
     }
 
@@ -73,6 +77,8 @@ struct KeyVisibility: Sendable {
     /// The offset of the first hidden segment that the caller did not name.
     private func startOfHiddenName(in path: [UInt8]) -> Int? {
         let named = keys.range.end == .single ? path.count : keys.subtree?.count ?? 0
-        return path.indices.dropFirst(named + 1).first { path[$0 - 1] == UInt8(ascii: "/") && path[$0] == UInt8(ascii: "_") }
+        return path.indices.dropFirst(named + 1).first {
+            path[$0 - 1] == UInt8(ascii: "/") && path[$0] == UInt8(ascii: "_")
+        }
     }
 }

@@ -8,8 +8,8 @@ import V3API
 
 /// The client API of one member: routes each request on the client port (2379) to the endpoint for its path.
 ///
-/// Until the member is ready, probes are served and all other requests wait in a `StartupQueue`. Each event loop that serves clients
-/// has its own router, which is confined to it.
+/// Until the member is ready, probes are served and all other requests wait in a `StartupQueue`. Each event loop that
+/// serves clients has its own router, which is confined to it.
 package final class ClientRouter: HTTPResponder {
     /// The listener whose metrics `/metrics` reports.
     package weak var listener: Listener? {
@@ -46,7 +46,8 @@ package final class ClientRouter: HTTPResponder {
         policy = BrowserPolicy(origins: configuration.corsOrigins, hosts: configuration.hostWhitelist)
         health = HealthProbe(configuration: configuration)
         readiness = ReadinessHandler(health: health)
-        metrics = PrometheusHandler(requests: requests, health: health, configuration: configuration, handlers: handlers)
+        metrics = PrometheusHandler(
+            requests: requests, health: health, configuration: configuration, handlers: handlers)
         debug = DebugEndpoint(configuration: configuration)
         startupQueue = StartupQueue(loop: loop, timeoutMilliseconds: configuration.requestTimeoutMilliseconds)
         metrics.readiness = readiness
@@ -61,7 +62,8 @@ package final class ClientRouter: HTTPResponder {
         metrics.replica = replica
     }
 
-    /// Makes the member look dead to applications, or ends that. Most clients move to another member only when a connection fails.
+    /// Makes the member look dead to applications, or ends that. Most clients move to another member only when a
+    /// connection fails.
     package func setOutOfService(_ isOut: Bool) {
         isOutOfService = isOut
         if isOut { grpc.server?.rejectClients(except: QuarantinePolicy.methods) } else { grpc.server?.acceptClients() }
@@ -127,7 +129,9 @@ package final class ClientRouter: HTTPResponder {
         case .redirect(let location):
             HTTPResponses.redirect(exchange, verb: request.verb, to: location)
         case .clean(let path, let query):
-            guard let route = Route(path, isV2Enabled: configuration.isV2Enabled, isJSONEnabled: configuration.isJSONEnabled)
+            guard
+                let route = Route(
+                    path, isV2Enabled: configuration.isV2Enabled, isJSONEnabled: configuration.isJSONEnabled)
             else {
                 return HTTPResponses.notFound(exchange)
             }
@@ -135,7 +139,8 @@ package final class ClientRouter: HTTPResponder {
                 return HTTPResponses.methodNotAllowed(exchange, allowed: route.allowed)
             }
             if isOutOfService, route.isForApplications { return exchange.abort() }
-            // Browsers ask no permission for a POST, nor for the WebSocket that a GET of the v3 API opens (RFC 6455 §10.2).
+            // Browsers ask no permission for a POST, nor for the WebSocket that a GET of the v3 API opens (RFC 6455
+            // §10.2).
             let skipsPreflight = if case .v3 = route { true } else { request.verb == .post }
             if skipsPreflight, !policy.allowsOrigin(of: request) {
                 return HTTPResponses.message(exchange, .forbidden, "the origin is not allowed by --cors")
@@ -144,8 +149,8 @@ package final class ClientRouter: HTTPResponder {
         }
     }
 
-    /// Responds on a port of `--listen-metrics-urls`, which serves only `/metrics` and the probes. As in etcd, `--host-whitelist`
-    /// does not apply, since probes address a member by its IP address.
+    /// Responds on a port of `--listen-metrics-urls`, which serves only `/metrics` and the probes. As in etcd,
+    /// `--host-whitelist` does not apply, since probes address a member by its IP address.
     package func respondOnMetricsPort(to request: HTTPRequest, on exchange: HTTPExchange) {
         guard case .clean(let path, let query) = request.withTarget({ RequestPath.parse($0) }),
             let route = Route(path, isV2Enabled: false, isJSONEnabled: false)
@@ -153,19 +158,28 @@ package final class ClientRouter: HTTPResponder {
         switch route {
         case .metrics, .health, .checks:
             if let successor { return successor.respond(to: request, on: exchange) }
-            guard route.accepts(request.verb) else { return HTTPResponses.methodNotAllowed(exchange, allowed: route.allowed) }
+            guard route.accepts(request.verb) else {
+                return HTTPResponses.methodNotAllowed(exchange, allowed: route.allowed)
+            }
             admit(route, request, path, query: query, on: exchange)
         default: HTTPResponses.notFound(exchange)
         }
     }
 
     /// The only path to `serve`. A request that needs authorization waits until this member has loaded its users.
-    private func admit(_ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, on exchange: HTTPExchange) {
+    private func admit(
+        _ route: Route, _ request: HTTPRequest, _ path: [UInt8], query: Range<Int>?, on exchange: HTTPExchange
+    ) {
         let rule = route.accessRule(for: request.verb)
-        let isOpenToAll = rule == .anyone || replica.map { configuration.accessPolicy.allows(rule, in: $0.authStores) } == true
+        let isOpenToAll =
+            rule == .anyone || replica.map { configuration.accessPolicy.allows(rule, in: $0.authStores) } == true
         if isOpenToAll, !rule.isLinearizable { return serve(route, request, path, query: query, by: nil, on: exchange) }
-        guard let endpoints else { return startupQueue.enqueue(request, on: exchange) { Self.reject($0, route, on: exchange) } }
-        endpoints.admit(request, rule, on: exchange) { [self] in serve(route, request, path, query: query, by: $0, on: exchange) }
+        guard let endpoints else {
+            return startupQueue.enqueue(request, on: exchange) { Self.reject($0, route, on: exchange) }
+        }
+        endpoints.admit(request, rule, on: exchange) { [self] in
+            serve(route, request, path, query: query, by: $0, on: exchange)
+        }
     }
 
     private func serve(
@@ -176,7 +190,8 @@ package final class ClientRouter: HTTPResponder {
             return HTTPResponses.message(exchange, .serviceUnavailable, V2Error(.corrupt).cause)
         }
         switch route {
-        case .version: VersionHandler.respond(configuration, clusterVersion: replica?.status.clusterVersion ?? "", on: exchange)
+        case .version:
+            VersionHandler.respond(configuration, clusterVersion: replica?.status.clusterVersion ?? "", on: exchange)
         case .health: health.respond(to: request, query: query, on: exchange)
         case .checks(let requested): readiness.respond(to: request, requested, query: query, on: exchange)
         case .metrics: metrics.respond(on: exchange)

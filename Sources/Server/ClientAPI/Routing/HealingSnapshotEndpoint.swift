@@ -14,7 +14,8 @@ package final class HealingSnapshotEndpoint {
     package static let callerField = "Sec-Etclite-Member"
     /// Present if only the leader should respond with a snapshot.
     package static let leaderField = "Etclite-Leader-Only"
-    /// Present if the last snapshot from this member has failed its verification. The member then checks itself, and sends none.
+    /// Present if the last snapshot from this member has failed its verification. The member then checks itself, and
+    /// sends none.
     package static let corruptionField = "Etclite-Snapshot-Corrupt"
     /// The status while another member is being served.
     package static let busy = HTTPStatus.conflict
@@ -38,7 +39,9 @@ package final class HealingSnapshotEndpoint {
             return reject(exchange, .serviceUnavailable, "it checks its state")
         }
         guard !replica.isQuarantined else { return reject(exchange, .serviceUnavailable, "CORRUPT alarm") }
-        guard status.isLeader || field(Self.leaderField) == nil else { return reject(exchange, Self.notLeader, "not the leader") }
+        guard status.isLeader || field(Self.leaderField) == nil else {
+            return reject(exchange, Self.notLeader, "not the leader")
+        }
         hasWaiter = isBusy
         guard !isBusy else { return reject(exchange, Self.busy, "another member is fetching a snapshot") }
         isBusy = true

@@ -28,8 +28,8 @@ package struct PeerPortInfo: Sendable {
     }
 }
 
-/// Serves the peer port's HTTP endpoints, which check no users. Proxies, joining members and some clients read the member list here.
-/// Confined to the listener's event loop, on which it calls `info`.
+/// Serves the peer port's HTTP endpoints, which check no users. Proxies, joining members and some clients read the
+/// member list here. Confined to the listener's event loop, on which it calls `info`.
 package final class PeerHandler: HTTPResponder {
     /// Returns the `FormatVersion` as a JSON number, so that a program that is too old does not join.
     package static let formatPath = "/etclite/format"

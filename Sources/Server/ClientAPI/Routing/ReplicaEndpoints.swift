@@ -41,7 +41,9 @@ final class ReplicaEndpoints {
     }
 
     /// Runs `body` if the sender of `request` passes `rule`, and responds with an error otherwise.
-    func admit(_ request: HTTPRequest, _ rule: AccessRule, on exchange: HTTPExchange, _ body: @escaping (Caller) -> Void) {
+    func admit(
+        _ request: HTTPRequest, _ rule: AccessRule, on exchange: HTTPExchange, _ body: @escaping (Caller) -> Void
+    ) {
         let credentials = request.bytes(of: .authorization) ?? []
         let caller = Caller(address: request.remoteAddress, commonName: request.commonName, token: credentials)
         caller.follow(exchange)
@@ -73,7 +75,8 @@ final class ReplicaEndpoints {
         }
         switch route {
         case .keys(let key):
-            keys.respond(to: request, path: key, rawKey: path.dropFirst(KeysEndpoint.prefixBytes), query: query, on: exchange)
+            keys.respond(
+                to: request, path: key, rawKey: path.dropFirst(KeysEndpoint.prefixBytes), query: query, on: exchange)
         case .machines: machines.respondWithClientURLs(on: exchange)
         case .leader: machines.respondWithLeader(on: exchange)
         case .members(let name): members.respond(to: request, name: name, on: exchange)
@@ -87,7 +90,8 @@ final class ReplicaEndpoints {
         case .authRole(let name): auth.respond(aboutRole: name, request, by: user, on: exchange)
         case .authInvalid: HTTPResponses.message(exchange, .badRequest, "Invalid path")
         case .v3(let path): gateway.respond(to: request, path: path, on: exchange)
-        case .backup: backup.respond(to: caller?.client ?? request.remoteAddress, on: exchange, isStillAllowed: isStillAllowed)
+        case .backup:
+            backup.respond(to: caller?.client ?? request.remoteAddress, on: exchange, isStillAllowed: isStillAllowed)
         case .inspect(let query, let space): inspect.respond(to: request, query, in: space, on: exchange)
         case .traffic: inspect.sampleTraffic(request, on: exchange, isStillAllowed: isStillAllowed)
         case .upgrade: inspect.upgrade(request, on: exchange)

@@ -4,7 +4,8 @@ import HTTPTransport
 /// Parses the path of a request target as etcd does: it is percent-decoded once, and redirected unless it is clean.
 enum RequestPath {
     enum Outcome {
-        /// The decoded path, which starts with a slash. `query` is the query's range in the target, nil without a question mark.
+        /// The decoded path, which starts with a slash. `query` is the query's range in the target, nil without a
+        /// question mark.
         case clean([UInt8], query: Range<Int>?)
         /// The escaped redirect location, with the original query.
         case redirect(location: [UInt8])
@@ -32,8 +33,8 @@ enum RequestPath {
         return (start..<mark, (mark + 1)..<target.count)
     }
 
-    /// Decodes percent escapes and reports whether the result is clean: it is empty or starts with a slash, and has no empty, `.`
-    /// or `..` segments except for a trailing slash.
+    /// Decodes percent escapes and reports whether the result is clean: it is empty or starts with a slash, and has no
+    /// empty, `.` or `..` segments except for a trailing slash.
     ///
     /// - Returns: Nil for an invalid escape.
     static func decode(_ text: Span<UInt8>) -> (bytes: [UInt8], isClean: Bool)? {

@@ -42,7 +42,8 @@ enum Route {
         self = row.route(path[row.path.count...])
     }
 
-    /// The callers that this route accepts. There is no `default`, so a new route does not compile until it states its rule.
+    /// The callers that this route accepts. There is no `default`, so a new route does not compile until it states its
+    /// rule.
     func accessRule(for verb: HTTPVerb) -> AccessRule {
         switch self {
         case .version, .health, .checks, .metrics, .authInvalid: .anyone
@@ -82,7 +83,8 @@ enum Route {
         case .localLog: "PUT"
         case .metrics: "GET,HEAD"
         case .v3, .inspect, .traffic, .forget, .upgrade: "POST"
-        case .statsSelf, .statsLeader, .statsStore, .authUsers, .authRoles, .leader, .version, .health, .checks, .debugVariables,
+        case .statsSelf, .statsLeader, .statsStore, .authUsers, .authRoles, .leader, .version, .health, .checks,
+            .debugVariables,
             .backup:
             "GET"
         }
@@ -110,7 +112,9 @@ enum Route {
 extension QuarantinePolicy {
     static func allows(_ route: Route) -> Bool {
         switch route {
-        case .version, .health, .checks, .metrics, .debugVariables, .localLog, .statsSelf, .statsLeader, .leader, .machines: true
+        case .version, .health, .checks, .metrics, .debugVariables, .localLog, .statsSelf, .statsLeader, .leader,
+            .machines:
+            true
         // Rejected later, in the error format of their API.
         case .keys, .v3, .members: true
         default: false

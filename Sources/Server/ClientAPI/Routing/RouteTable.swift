@@ -80,7 +80,9 @@ package enum RouteTable {
         Inspect.Query.allCases.map { Row($0.path(in: space), .inspect($0, space), in: space == .v2 ? .v2 : nil) }
     }
 
-    private static func name(in rest: ArraySlice<UInt8>) -> [UInt8] { Array(TreePath(trimming: rest).bytes.dropFirst()) }
+    private static func name(in rest: ArraySlice<UInt8>) -> [UInt8] {
+        Array(TreePath(trimming: rest).bytes.dropFirst())
+    }
 
     private static func account(_ name: [UInt8], all: Route, one: ([UInt8]) -> Route) -> Route {
         name.isEmpty ? all : name.contains(slash) ? .authInvalid : one(name)

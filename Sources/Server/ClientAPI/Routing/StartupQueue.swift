@@ -2,9 +2,9 @@ import HTTPTransport
 import NIOCore
 import ReplicaCore
 
-/// Queues requests that arrive before the member is ready. A request is dropped when its timeout, counted from arrival, expires
-/// or when its client disconnects, so that it cannot take effect after the client has given up. The limit on connections and
-/// the memory budget bound the queue, as they do for requests in service. Confined to the event loop.
+/// Queues requests that arrive before the member is ready. A request is dropped when its timeout, counted from arrival,
+/// expires or when its client disconnects, so that it cannot take effect after the client has given up. The limit on
+/// connections and the memory budget bound the queue, as they do for requests in service. Confined to the event loop.
 package final class StartupQueue {
     private struct Entry {
         let request: HTTPRequest
@@ -26,7 +26,9 @@ package final class StartupQueue {
     package func enqueue(_ request: HTTPRequest, on exchange: HTTPExchange, reject: @escaping (Unavailable) -> Void) {
         lastID += 1
         let id = lastID
-        let timer = loop.assumeIsolated().scheduleTask(in: timeout) { () -> Void in self.removeEntry(id)?.reject(.timedOut) }
+        let timer = loop.assumeIsolated().scheduleTask(in: timeout) { () -> Void in
+            self.removeEntry(id)?.reject(.timedOut)
+        }
         entries[id] = Entry(request: request, exchange: exchange, timer: timer, reject: reject)
         exchange.onClose { [weak self] in _ = self?.removeEntry(id) }
         // A client that has half-closed the connection may still read the response.

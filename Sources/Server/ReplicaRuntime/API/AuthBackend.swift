@@ -13,8 +13,8 @@ package protocol AuthBackend: AnyObject {
     /// - Parameter client: The caller, encoded by `Requester`.
     func changeV3Auth(_ command: V3AuthCommand, client: [UInt8], completion: @escaping (V3AuthChangeResult) -> Void)
 
-    /// Returns the user who obtained the token with this digest from any member, or nil if the token is unknown or has expired. A
-    /// lookup resets the token's idle timeout.
+    /// Returns the user who obtained the token with this digest from any member, or nil if the token is unknown or has
+    /// expired. A lookup resets the token's idle timeout.
     func user(ofToken digest: [UInt8]) -> AuthName?
 
     /// An upper bound for the index of every response that this member has sent so far.

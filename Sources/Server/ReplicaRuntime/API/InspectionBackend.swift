@@ -39,8 +39,11 @@ package final class Inspection {
     package var isStale: Bool { flushed == nil }
     package var isCancelled: Bool { cancellation.isCancelled }
 
-    /// - Returns: The windows, the state that they should reach, and the errors of the segments that are missing from them.
-    package func status() throws(HistoryError) -> (windows: [RetainedWindow], current: HistoryPosition, problems: [String]) {
+    /// - Returns: The windows, the state that they should reach, and the errors of the segments that are missing from
+    ///   them.
+    package func status() throws(HistoryError) -> (
+        windows: [RetainedWindow], current: HistoryPosition, problems: [String]
+    ) {
         let current = try current()
         let listing = worker.listSegments()
         return (try history(listing, current).windows, current, listing?.unreadable.map(\.error.description) ?? [])
@@ -57,12 +60,14 @@ package final class Inspection {
     ) throws(HistoryError) -> (changes: [KeyChange], next: ChangeCursor) {
         try read { (history) throws(HistoryError) in
             history.isVisible = isVisible
-            return try history.changes(of: keys, matching: filter, from: start, upTo: end, limit: limit, shouldPause: shouldPause)
+            return try history.changes(
+                of: keys, matching: filter, from: start, upTo: end, limit: limit, shouldPause: shouldPause)
         }
     }
 
     package func differences(
-        of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)?, after start: UInt64, upTo end: UInt64, limit: PageLimit
+        of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)?, after start: UInt64, upTo end: UInt64,
+        limit: PageLimit
     ) throws(HistoryError) -> DifferencePage {
         try read { (history) throws(HistoryError) in
             history.isVisible = isVisible
@@ -70,9 +75,10 @@ package final class Inspection {
         }
     }
 
-    /// Visits the selected keys after `cursor`, except directories, with the sizes of their values, until `body` returns false.
-    /// The result is not a snapshot.
-    package func visitKeySizes(of keys: KeySelection, after cursor: [UInt8]?, _ body: ([UInt8], Int) -> Bool) throws(HistoryError)
+    /// Visits the selected keys after `cursor`, except directories, with the sizes of their values, until `body`
+    /// returns false. The result is not a snapshot.
+    package func visitKeySizes(of keys: KeySelection, after cursor: [UInt8]?, _ body: ([UInt8], Int) -> Bool)
+        throws(HistoryError)
     {
         var cursor = cursor
         repeat {
@@ -86,7 +92,9 @@ package final class Inspection {
     }
 
     package func forgetStatus() throws(HistoryError) -> ForgetStatus {
-        guard !isStale else { throw .unreadable("this member cannot write its latest changes; free some space on its disk") }
+        guard !isStale else {
+            throw .unreadable("this member cannot write its latest changes; free some space on its disk")
+        }
         var status = ForgetStatus()
         try worker.readState { (reader) throws(StorageError) in
             let state = try reader.runningState()
@@ -103,7 +111,9 @@ package final class Inspection {
         } catch { throw .unreadable(error.description) }
         if let path = forgetter.settings.archiveDirectory { status.copies.append("the archive \(path)") }
         // The command itself may contain a password.
-        if forgetter.settings.archiveCommand != nil { status.copies.append("the files that --archive-command has stored") }
+        if forgetter.settings.archiveCommand != nil {
+            status.copies.append("the files that --archive-command has stored")
+        }
         return status
     }
 
@@ -112,7 +122,9 @@ package final class Inspection {
         return try worker.readState { (reader) throws(StorageError) in StateMark(try reader.runningState()).position }
     }
 
-    private func history(_ listing: SegmentCatalog.Listing?, _ current: HistoryPosition) throws(HistoryError) -> RecordedHistory {
+    private func history(_ listing: SegmentCatalog.Listing?, _ current: HistoryPosition) throws(HistoryError)
+        -> RecordedHistory
+    {
         do throws(StorageError) {
             if let failure = listing?.failure { throw failure }
             let history = try RecordedHistory(listing?.segments ?? [], current: listing == nil ? nil : current)

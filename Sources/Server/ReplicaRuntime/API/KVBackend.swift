@@ -4,8 +4,8 @@ import ReplicaCore
 
 /// The replica's interface for the v3 KV, Lease and Watch services.
 ///
-/// Confined to one event loop, like `ReplicaBackend`: each completion handler runs on it exactly once, possibly before the
-/// call returns.
+/// Confined to one event loop, like `ReplicaBackend`: each completion handler runs on it exactly once, possibly before
+/// the call returns.
 package protocol KVBackend: AnyObject {
     /// The latest revision applied on this member, and the compaction revision.
     var revisions: (current: Int64, compacted: Int64) { get }
@@ -15,15 +15,16 @@ package protocol KVBackend: AnyObject {
     /// - Parameter client: The caller, encoded by `Requester`.
     /// - Returns: A token for `withdraw`.
     @discardableResult
-    func propose(_ command: MVCCCommand, client: [UInt8], completion: @escaping (MVCCResult<MVCCOutcome>) -> Void) -> RequestToken
+    func propose(_ command: MVCCCommand, client: [UInt8], completion: @escaping (MVCCResult<MVCCOutcome>) -> Void)
+        -> RequestToken
 
     /// Runs the next step of `cursor`. Unless `isSerializable` is set, it waits for ReadIndex first.
     @discardableResult
     func read(_ cursor: ReadCursor, isSerializable: Bool, completion: @escaping (MVCCResult<ReadPage>) -> Void)
         -> RequestToken
 
-    /// Completes when everything that was committed before the call is applied on this member, or with the reason why that cannot
-    /// be confirmed.
+    /// Completes when everything that was committed before the call is applied on this member, or with the reason why
+    /// that cannot be confirmed.
     @discardableResult
     func waitForReadIndex(completion: @escaping (Unavailable?) -> Void) -> RequestToken
 
@@ -35,11 +36,12 @@ package protocol KVBackend: AnyObject {
 
     /// The leases as applied on this member, ordered by expiry time on the leader and by ID elsewhere.
     func listLeases(completion: @escaping (@escaping LeaseList) -> Void)
-    /// Renews a lease. Any member may be called; the result comes from a confirmed leader, and is nil if the lease does not
-    /// exist.
+    /// Renews a lease. Any member may be called; the result comes from a confirmed leader, and is nil if the lease does
+    /// not exist.
     func keepAlive(lease: Int64, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void)
     /// The result is nil if the lease does not exist.
-    func timeToLive(lease: Int64, keys: LeaseKeyQuery.Selection?, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void)
+    func timeToLive(
+        lease: Int64, keys: LeaseKeyQuery.Selection?, completion: @escaping (Result<LeaseTime?, Unavailable>) -> Void)
 
     /// Opens a watch stream. `sink` receives nothing until a watch is added.
     func openWatches(_ sink: any MVCCWatchSink) -> WatchStreamToken
@@ -71,7 +73,11 @@ extension KVBackend {
                 if case .done(let page, _) = result, admit?(page.cursorBytes) == false {
                     return completion(.unavailable(.overloaded))
                 }
-                if let whole = result.compactMap({ assembler.add($0) }) { completion(whole) } else { step(isSerializable: true) }
+                if let whole = result.compactMap({ assembler.add($0) }) {
+                    completion(whole)
+                } else {
+                    step(isSerializable: true)
+                }
             }
             if token != .completed { onStep(token) }
         }

@@ -2,8 +2,8 @@ import ReplicaCore
 
 /// The replica's interface for the v3 Cluster and Maintenance services.
 ///
-/// Confined to one event loop, like `ReplicaBackend`: each completion handler runs on it exactly once, possibly before the
-/// call returns. Listing, removing and updating members, and hot backups, are part of `ReplicaBackend`.
+/// Confined to one event loop, like `ReplicaBackend`: each completion handler runs on it exactly once, possibly before
+/// the call returns. Listing, removing and updating members, and hot backups, are part of `ReplicaBackend`.
 package protocol MaintenanceBackend: AnyObject {
     /// The size of the state database, and the part of it that is in use.
     var storeBytes: (total: UInt64, inUse: UInt64) { get }
@@ -33,14 +33,14 @@ package protocol MaintenanceBackend: AnyObject {
     /// Completes when `member` has become the leader.
     func moveLeadership(to member: UInt64, completion: @escaping (LeadershipResult) -> Void)
 
-    /// Removes compacted revisions from this member's file, and returns free space to the file system. If that takes more than two
-    /// seconds, it completes early and the work goes on.
+    /// Removes compacted revisions from this member's file, and returns free space to the file system. If that takes
+    /// more than two seconds, it completes early and the work goes on.
     ///
-    /// - Parameter awaitsCompaction: Completes no earlier than the revisions are removed, unless a reader, a transfer or a full
-    ///   disk holds that up.
+    /// - Parameter awaitsCompaction: Completes no earlier than the revisions are removed, unless a reader, a transfer
+    ///   or a full disk holds that up.
     func reclaimSpace(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void)
 
-    /// Computes a checksum of the MVCC store at `revision` (0: the latest). It is equal on all members with the same compaction
-    /// revision.
+    /// Computes a checksum of the MVCC store at `revision` (0: the latest). It is equal on all members with the same
+    /// compaction revision.
     func hash(revision: Int64, completion: @escaping (MVCCResult<MVCCHash>) -> Void)
 }

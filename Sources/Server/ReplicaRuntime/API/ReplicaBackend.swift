@@ -13,8 +13,8 @@ package protocol ReplicaBackend: KVBackend, AuthBackend, MaintenanceBackend, Ins
     var origin: ResponseOrigin { get }
     /// Whether this member rejects clients because its state differs from that of other members.
     var isQuarantined: Bool { get }
-    /// The members known to be quarantined, including this one. Each is shown with a CORRUPT alarm that restricts no other
-    /// member.
+    /// The members known to be quarantined, including this one. Each is shown with a CORRUPT alarm that restricts no
+    /// other member.
     var quarantinedMembers: [UInt64] { get }
 
     /// Proposes a write, and completes when it is applied on this member.
@@ -24,13 +24,14 @@ package protocol ReplicaBackend: KVBackend, AuthBackend, MaintenanceBackend, Ins
     @discardableResult
     func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken
 
-    /// Returns the cached result for `path` at index `status.keysIndex`, without involving another thread. On nil, call `read`.
+    /// Returns the cached result for `path` at index `status.keysIndex`, without involving another thread. On nil, call
+    /// `read`.
     func cached(_ path: TreePath, recursive: Bool) -> CachedRead?
 
     /// Reads from the tree. With `quorum`, the read is linearizable and waits for ReadIndex first.
     ///
-    /// - Parameter encoder: Encodes a listing that is too large to build in memory. A caller that passes nil wants only a file,
-    ///   and gets a "not a file" error for such a directory.
+    /// - Parameter encoder: Encodes a listing that is too large to build in memory. A caller that passes nil wants only
+    ///   a file, and gets a "not a file" error for such a directory.
     @discardableResult
     func read(
         _ path: TreePath, recursive: Bool, quorum: Bool, encoder: (any ListingEncoding)?,
@@ -39,14 +40,15 @@ package protocol ReplicaBackend: KVBackend, AuthBackend, MaintenanceBackend, Ins
 
     /// Caches an encoded listing for `cached` until something below `path` changes.
     ///
-    /// Call it only from the completion handler of the `read` that produced the listing, and only if no listed node has a TTL,
-    /// because the remaining TTL changes over time.
+    /// Call it only from the completion handler of the `read` that produced the listing, and only if no listed node has
+    /// a TTL, because the remaining TTL changes over time.
     func cacheListing(_ body: ByteBuffer, path: TreePath, recursive: Bool)
 
     /// Registers a watcher. The sink first gets `started`, `cleared` or `unavailable`, then events.
     ///
     /// - Parameter since: The `waitIndex`, or zero if the request has none.
-    /// - Returns: A token for `cancel`. A watch that has ended (one-shot after its event, or cleared) need not be cancelled.
+    /// - Returns: A token for `cancel`. A watch that has ended (one-shot after its event, or cleared) need not be
+    ///   cancelled.
     func watch(
         _ path: TreePath, recursive: Bool, isStream: Bool, since: UInt64, sink: any WatchSink
     ) -> WatchToken
@@ -80,7 +82,8 @@ package protocol ReplicaBackend: KVBackend, AuthBackend, MaintenanceBackend, Ins
     /// In the completion handler of a write or a read, the first call returns when that request passed its stages.
     func takeTiming() -> RequestTiming?
 
-    /// Brings `storeStatistics`, `counters`, `peers`, `followers` and `appendCounts` up to date for the completion handler.
+    /// Brings `storeStatistics`, `counters`, `peers`, `followers` and `appendCounts` up to date for the completion
+    /// handler.
     func refreshStatistics(completion: @escaping () -> Void)
 
     /// Runs `body` behind the responses to other requests, in time slices. For work that grows with the member's state.
@@ -93,8 +96,8 @@ package protocol ReplicaBackend: KVBackend, AuthBackend, MaintenanceBackend, Ins
 
     /// Makes a hot backup: a complete, verified copy in a separate file for the caller to stream.
     ///
-    /// The caller must always call the copy's `done` when it no longer needs the file; the next backup starts only then.
-    /// `withdraw` cancels a backup in progress.
+    /// The caller must always call the copy's `done` when it no longer needs the file; the next backup starts only
+    /// then. `withdraw` cancels a backup in progress.
     @discardableResult
     func backup(completion: @escaping (Result<BackupCopy, Unavailable>) -> Void) -> RequestToken
 }

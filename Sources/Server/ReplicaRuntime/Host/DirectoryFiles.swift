@@ -94,7 +94,9 @@ final class DirectoryFiles: ReplicaFiles {
         }
     }
 
-    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any Cancellable {
+    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void)
+        -> any Cancellable
+    {
         prepare(.snapshot(log: directory.log), number: number, on: .member) { [self] result in
             let snapshot = result.map { source, manifest in
                 OutgoingSnapshot(
@@ -113,7 +115,8 @@ final class DirectoryFiles: ReplicaFiles {
         let path = "\(directory.transfer)/outgoing-\(number)"
         let freezer = StateFreezer(flushWorker: threads?.flushWorker, archiveWorker: archiveWorker)
         let cancellation = CancellationToken()
-        pool.run(on: loop) { [archiveWorker, identity, fileLock] () throws(StorageError) -> (CopySource, CopyManifest) in
+        pool.run(on: loop) {
+            [archiveWorker, identity, fileLock] () throws(StorageError) -> (CopySource, CopyManifest) in
             let frozen = freezer.freeze(cancellation)
             if frozen == nil { archiveWorker?.makeRoomForCopy() }
             let copy = try WritePacer.run { () throws(StorageError) in
@@ -129,7 +132,8 @@ final class DirectoryFiles: ReplicaFiles {
         return cancellation
     }
 
-    /// The one response to corruption met while the state is copied. A corrupt copy does not tell whether its original is.
+    /// The one response to corruption met while the state is copied. A corrupt copy does not tell whether its original
+    /// is.
     func handle(_ error: StorageError) {
         guard case .corrupted(let file, _, _) = error, !isStopping else { return }
         if error.isCorruption(inStateOf: directory) || file.hasPrefix(directory.log) { fail(error) }
@@ -143,12 +147,14 @@ final class DirectoryFiles: ReplicaFiles {
     }
 
     var archiveReports: [ArchiveReport] { archiveWorker?.mailbox.outgoing ?? [] }
-    func passToArchiver(_ report: StateReport, from member: MemberID) { archiveWorker?.mailbox.receive(report, from: member) }
+    func passToArchiver(_ report: StateReport, from member: MemberID) {
+        archiveWorker?.mailbox.receive(report, from: member)
+    }
     func archive(upTo index: Index) { archiveWorker?.archive(upTo: index.value) }
     func suspendArchiving(_ isSuspended: Bool) { archiveWorker?.setSuspended(isSuspended) }
 
-    /// Reports the errors of a source's reads, and calls `onLastRead` on the loop. Closing it may delete a file, so that is
-    /// done in the background.
+    /// Reports the errors of a source's reads, and calls `onLastRead` on the loop. Closing it may delete a file, so
+    /// that is done in the background.
     private func observe(_ source: CopySource, onLastRead: @escaping () -> Void = {}) -> CopySource {
         let bound = NIOLoopBound((files: self, onLastRead: onLastRead), eventLoop: loop)
         let loop = loop
@@ -207,12 +213,16 @@ final class DirectoryFiles: ReplicaFiles {
         }
     }
 
-    func refresh(createsBallast: Bool) { survey.refresh(createsBallast: createsBallast, wasShortOfSpace: wasShortOfSpace) }
+    func refresh(createsBallast: Bool) {
+        survey.refresh(createsBallast: createsBallast, wasShortOfSpace: wasShortOfSpace)
+    }
 }
 
 extension SnapshotCopy {
     fileprivate init(_ path: String, _ manifest: CopyManifest) {
-        self.init(path: path, position: manifest.applied, configuration: manifest.configuration, stateHash: manifest.stateHash)
+        self.init(
+            path: path, position: manifest.applied, configuration: manifest.configuration, stateHash: manifest.stateHash
+        )
     }
 }
 

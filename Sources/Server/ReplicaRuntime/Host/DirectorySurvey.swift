@@ -45,8 +45,10 @@ final class DirectorySurvey: Sendable {
             let directory = DataDirectory(path: path)
             if createsBallast, !BallastFile.exists(in: directory) { BallastFile.create(in: directory) }
             if wasShortOfSpace != MarkerFile.noSpace.exists(in: directory) {
-                // The next call tries again. Without the marker, the alarm outlasts a restart until it is disarmed, as in etcd.
-                try? wasShortOfSpace ? MarkerFile.noSpace.create(in: directory) : MarkerFile.noSpace.remove(in: directory)
+                // The next call tries again. Without the marker, the alarm outlasts a restart until it is disarmed, as
+                // in etcd.
+                try? wasShortOfSpace
+                    ? MarkerFile.noSpace.create(in: directory) : MarkerFile.noSpace.remove(in: directory)
             }
             let found = Facts(directory)
             facts.withLock { $0 = found }

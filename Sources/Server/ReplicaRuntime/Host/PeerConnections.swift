@@ -19,7 +19,7 @@ final class PeerConnections: PeerNetwork {
     init(of member: MemberID, addresses: PeerAddressRecorder) {
         self.member = member
         self.addresses = addresses
-     }
+    }
 
     func start(
         _ replica: Replica, _ identity: PeerIdentity, transferDirectory: String, limits: PeerLimits, tls: TLSPolicy,
@@ -28,11 +28,15 @@ final class PeerConnections: PeerNetwork {
     ) {
         self.replica = replica
         let handlers = PeerHandlers(
-            accept: { [weak replica] handshake in replica?.peers.checkHandshake(of: handshake.from, running: handshake.program) },
+            accept: { [weak replica] handshake in
+                replica?.peers.checkHandshake(of: handshake.from, running: handshake.program)
+            },
             received: { [weak replica] messages, _ in replica?.peers.receive(messages) },
             event: { [weak replica] event in replica?.peers.handle(event) },
             log: { [weak replica] event in
-                if case .snapshotReceiveFailed(let member, _) = event { replica?.snapshots.handleFailedTransfer(from: member) }
+                if case .snapshotReceiveFailed(let member, _) = event {
+                    replica?.snapshots.handleFailedTransfer(from: member)
+                }
                 logEvent(event)
             },
             clock: { [weak replica] in replica?.peers.clockReading },
@@ -43,11 +47,13 @@ final class PeerConnections: PeerNetwork {
             snapshotReceived: { [weak replica] header, member, path, reply in
                 guard let replica else { return reply("stopped") }
                 let announced = SnapshotCopy(
-                    path: path, position: header.position, configuration: header.configuration, stateHash: header.stateHash)
+                    path: path, position: header.position, configuration: header.configuration,
+                    stateHash: header.stateHash)
                 replica.snapshots.receive(announced, from: member, term: header.term, reply: reply)
             })
         links = PeerLinks(
-            loop: loop, identity: identity, transferDirectory: transferDirectory, limits: limits, tls: tls, handlers: handlers)
+            loop: loop, identity: identity, transferDirectory: transferDirectory, limits: limits, tls: tls,
+            handlers: handlers)
     }
 
     var connections: [MemberID: Int64] {
@@ -75,7 +81,8 @@ final class PeerConnections: PeerNetwork {
     ) {
         guard let links else { return completion(.failed("not started")) }
         let header = SnapshotHeader(
-            position: snapshot.position, term: term, configuration: snapshot.configuration, stateHash: snapshot.stateHash)
+            position: snapshot.position, term: term, configuration: snapshot.configuration,
+            stateHash: snapshot.stateHash)
         links.sendSnapshot(to: member, header, source: snapshot.source) { completion($0) }
     }
 

@@ -2,12 +2,14 @@ import StateStore
 import StorageFiles
 import Workers
 
-/// Asks the flush thread to freeze the state database, for the thread that prepares a backup, a snapshot or a base snapshot.
+/// Asks the flush thread to freeze the state database, for the thread that prepares a backup, a snapshot or a base
+/// snapshot.
 struct StateFreezer: Sendable {
     let flushWorker: FlushWorker?
     let archiveWorker: ArchiveWorker?
 
-    /// Together about five seconds. The server's own readers end sooner, but a forgotten `sqlite3` shell may last for hours.
+    /// Together about five seconds. The server's own readers end sooner, but a forgotten `sqlite3` shell may last for
+    /// hours.
     private static let attempts = 20
     private static let pauseMilliseconds = 200
 

@@ -60,7 +60,8 @@ final class WorkerQueues: LogQueue, StateQueue {
     func sampleLogDisk() -> DiskSample { sample(threads?.host.logProgress) }
 
     private func sample(_ progress: DiskProgress?) -> DiskSample {
-        DiskSample(isBlocked: progress?.sampleIsBlocked() ?? false, lastSyncNanoseconds: progress?.lastSyncNanoseconds ?? 0)
+        DiskSample(
+            isBlocked: progress?.sampleIsBlocked() ?? false, lastSyncNanoseconds: progress?.lastSyncNanoseconds ?? 0)
     }
 
     // MARK: The state
@@ -114,7 +115,10 @@ final class WorkerQueues: LogQueue, StateQueue {
         let loop = loop
         let done: @Sendable (Unavailable?) -> Void = { reason in loop.execute { bound.value(reason) } }
         guard !awaitsCompaction else { return ask(.vacuum(awaitsCompaction: true) { done(nil) }) }
-        ask(.vacuum(awaitsCompaction: false) { [worker = threads?.flushWorker] in worker?.erase(isClient: true, done: done) })
+        ask(
+            .vacuum(awaitsCompaction: false) { [worker = threads?.flushWorker] in
+                worker?.erase(isClient: true, done: done)
+            })
     }
 
     private func ask(_ query: StateQuery) { submit(.query(query)) }

@@ -1,8 +1,8 @@
 import ReplicaCore
 import V2Store
 
-/// The replica's side of the watches of one connection loop: stands in for their sinks, and bounds the events that are on their
-/// way. Confined to the replica's loop.
+/// The replica's side of the watches of one connection loop: stands in for their sinks, and bounds the events that are
+/// on their way. Confined to the replica's loop.
 final class ForwardedWatches {
     /// The approximate memory of events in the queue.
     struct Load: Sendable {
@@ -40,11 +40,14 @@ final class ForwardedWatches {
 
     func watch(_ number: UInt64, _ path: TreePath, recursive: Bool, isStream: Bool, since: UInt64) {
         let sink = ForwardedV2Watch(self, number, isStream: isStream)
-        let token = end.replica.v2Watches.watch(path, recursive: recursive, isStream: isStream, since: since, sink: sink)
+        let token = end.replica.v2Watches.watch(
+            path, recursive: recursive, isStream: isStream, since: since, sink: sink)
         if !sink.hasEnded { v2Tokens[number] = token }
     }
 
-    func cancel(v2 number: UInt64) { if let token = v2Tokens.removeValue(forKey: number) { end.replica.v2Watches.cancel(token) } }
+    func cancel(v2 number: UInt64) {
+        if let token = v2Tokens.removeValue(forKey: number) { end.replica.v2Watches.cancel(token) }
+    }
 
     func open(_ number: UInt64) {
         let stream = ForwardedStream(self, number)
@@ -149,7 +152,9 @@ private final class ForwardedV2Watch: WatchSink {
         self.isStream = isStream
     }
 
-    func started(index: UInt64) { watches.end.reply(.call { [number] in $0.watches.v2[number]?.sink.started(index: index) }) }
+    func started(index: UInt64) {
+        watches.end.reply(.call { [number] in $0.watches.v2[number]?.sink.started(index: index) })
+    }
 
     func push(_ event: SharedEvent, twice: Bool) {
         if isStream, watches.queued.v2 > ForwardedWatches.maxV2Bytes {
@@ -168,7 +173,8 @@ private final class ForwardedV2Watch: WatchSink {
     private func finish(_ last: @escaping @Sendable (any WatchSink) -> Void) {
         hasEnded = true
         watches.v2Tokens[number] = nil
-        watches.end.reply(.call { [number] in if let watch = $0.watches.v2.removeValue(forKey: number) { last(watch.sink) } })
+        watches.end.reply(
+            .call { [number] in if let watch = $0.watches.v2.removeValue(forKey: number) { last(watch.sink) } })
     }
 }
 
@@ -187,7 +193,7 @@ private final class ForwardedStream: MVCCWatchSink {
     init(_ watches: ForwardedWatches, _ number: UInt64) {
         self.watches = watches
         self.number = number
-     }
+    }
 
     var acceptsEvents: Bool {
         if isPaused { return false }
@@ -209,7 +215,8 @@ private final class ForwardedStream: MVCCWatchSink {
 
     func endHolding(watch: Int64, sendingAt revision: Int64?) {
         call { $0.endHolding(watch: watch, sendingAt: revision) }
-        // The connection loop never rejects a large revision, so only this keeps the next one from a client that does not read.
+        // The connection loop never rejects a large revision, so only this keeps the next one from a client that does
+        // not read.
         if revision != nil { pause() }
     }
 

@@ -8,8 +8,9 @@ import StorageFiles
 
 /// Carries batches to an event loop, in order and with one wake-up per burst.
 ///
-/// The wake-up is a byte in a pipe, so that the loop serves the queue once per poll, like a socket. `execute` would not do: the
-/// loop polls only when it has no task left, so producers that keep it busy would keep it from reading the peers' messages.
+/// The wake-up is a byte in a pipe, so that the loop serves the queue once per poll, like a socket. `execute` would not
+/// do: the loop polls only when it has no task left, so producers that keep it busy would keep it from reading the
+/// peers' messages.
 final class LoopQueue<Batch: Sendable>: Sendable {
     private struct State {
         var batches = Deque<(batch: Batch, weight: Int)>()
@@ -30,7 +31,8 @@ final class LoopQueue<Batch: Sendable>: Sendable {
     init(to loop: any EventLoop, maxWeight: Int = .max) throws(StorageError) {
         var ends: [CInt] = [-1, -1]
         guard pipe(&ends) == 0 else {
-            throw .failed("cannot create a pipe: \(FileOperations.errorText(errno)); lower --io-threads or raise `ulimit -n`")
+            throw .failed(
+                "cannot create a pipe: \(FileOperations.errorText(errno)); lower --io-threads or raise `ulimit -n`")
         }
         for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
         self.loop = loop
@@ -40,8 +42,8 @@ final class LoopQueue<Batch: Sendable>: Sendable {
 
     deinit { close(wakeUps.write) }
 
-    /// Calls `onWakeUp` once in each turn of the loop while batches are queued, or while it returns true because it has work left.
-    /// Called once, on the loop.
+    /// Calls `onWakeUp` once in each turn of the loop while batches are queued, or while it returns true because it has
+    /// work left. Called once, on the loop.
     func start(onWakeUp: @escaping () -> Bool) {
         let handler = WakeUpReader { [weak self] in
             let hasWork = onWakeUp()

@@ -38,7 +38,8 @@ final class ProxiedReads: V3ReadHost {
 
     func startStep(of cursor: ReadCursor, number: UInt64, isFirst: Bool) {
         guard let pools else { preconditionFailure("a connection loop is linked before the replica has started") }
-        let isScan = !ReadPools.isPointRead(cursor.operation) || pools.points.count + points.count >= Self.maxQueuedPoints
+        let isScan =
+            !ReadPools.isPointRead(cursor.operation) || pools.points.count + points.count >= Self.maxQueuedPoints
         // A single key is not worth a pin: if a compaction overtakes it, it starts again and loses nothing.
         if isFirst, isScan { cursor.pin = RevisionPins.Pin(cursor.oldestRevision, in: pools.pins) }
         let job = pools.makeStep(of: cursor, number: number, isScan: isScan, replies: replies)
@@ -57,7 +58,8 @@ final class ProxiedReads: V3ReadHost {
         watchPoints()
     }
 
-    /// The pool leaves several keys to one thread. If that blocks on the first, the others get threads of their own after a while.
+    /// The pool leaves several keys to one thread. If that blocks on the first, the others get threads of their own
+    /// after a while.
     private func watchPoints() {
         guard !exchange(&isWatchingPoints, with: true) else { return }
         _ = timers.schedule(after: Self.blockedNanoseconds) { [self] in
@@ -68,7 +70,9 @@ final class ProxiedReads: V3ReadHost {
         }
     }
 
-    func withdrawStep(_ number: UInt64) { if let ticket = tickets.removeValue(forKey: number) { pools?.scans.withdraw(ticket) } }
+    func withdrawStep(_ number: UInt64) {
+        if let ticket = tickets.removeValue(forKey: number) { pools?.scans.withdraw(ticket) }
+    }
 
     func complete(_ number: UInt64, _ result: MVCCResult<ReadPage>) {
         if !tickets.isEmpty { tickets[number] = nil }

@@ -1,7 +1,7 @@
 import ReplicaCore
 
-/// The sinks of one connection loop's watches. One that is cancelled or closed is removed at once, so that it gets none of the
-/// calls that are on their way. Confined to that loop.
+/// The sinks of one connection loop's watches. One that is cancelled or closed is removed at once, so that it gets none
+/// of the calls that are on their way. Confined to that loop.
 final class ProxiedWatches {
     var v2: [UInt64: (sink: any WatchSink, isStream: Bool)] = [:]
     var streams: [UInt64: ProxiedStream] = [:]
@@ -17,9 +17,9 @@ final class ProxiedWatches {
 
 /// The connection loop's side of a v3 watch stream.
 ///
-/// The replica learns late that the sink accepts no events. Those on their way are dropped here instead of buffered, and the
-/// replica rewinds the watcher to the first of them. Until it confirms that, later events of the watcher are dropped too, and no
-/// progress notification may cover it.
+/// The replica learns late that the sink accepts no events. Those on their way are dropped here instead of buffered,
+/// and the replica rewinds the watcher to the first of them. Until it confirms that, later events of the watcher are
+/// dropped too, and no progress notification may cover it.
 final class ProxiedStream {
     let sink: any MVCCWatchSink
     fileprivate var rewinding: Set<Int64> = []
@@ -39,7 +39,9 @@ final class ProxiedStream {
         send { [number] in $0.watches.rewind(watch: watch, of: number, to: first) }
     }
 
-    func hold(_ events: [SharedMVCCEvent], watch: Int64) { if !rewinding.contains(watch) { sink.hold(events, watch: watch) } }
+    func hold(_ events: [SharedMVCCEvent], watch: Int64) {
+        if !rewinding.contains(watch) { sink.hold(events, watch: watch) }
+    }
 
     func endHolding(watch: Int64, sendingAt revision: Int64?) {
         sink.endHolding(watch: watch, sendingAt: rewinding.contains(watch) ? nil : revision)

@@ -7,10 +7,11 @@ extension NIOLock: HostLock {}
 /// `@unchecked Sendable`: `ReplicaLinks` gives each one a lock before it makes the first link.
 extension Guarded: @unchecked Sendable {}
 
-/// The replica's side of all connection loops: runs their commands, publishes the view and sends the replies. Confined to the
-/// replica's loop, which never waits for a connection loop.
+/// The replica's side of all connection loops: runs their commands, publishes the view and sends the replies. Confined
+/// to the replica's loop, which never waits for a connection loop.
 ///
-/// Invariant: a reply is posted only after a view that is at least as new as the state that produced it has been published.
+/// Invariant: a reply is posted only after a view that is at least as new as the state that produced it has been
+/// published.
 final class ReplicaLinks {
     unowned let service: ReplicaService
     private let commands: LoopQueue<CommandBatch>
@@ -22,7 +23,8 @@ final class ReplicaLinks {
     /// Whether idle loops must look at the view too, because it may end their watches or reads.
     private var mustWakeAll = false
 
-    /// Above this weight of queued commands, the connection loops wait for the replica, and so stop reading their sockets.
+    /// Above this weight of queued commands, the connection loops wait for the replica, and so stop reading their
+    /// sockets.
     private static let maxQueuedWeight = 8192
 
     init(_ service: ReplicaService) throws(StorageError) {
@@ -63,8 +65,8 @@ final class ReplicaLinks {
         }
     }
 
-    /// Runs before the update's messages leave for the peers. A client may hear of a new leader, of new permissions or of a
-    /// write from another member, so those cannot wait for the end of the tick.
+    /// Runs before the update's messages leave for the peers. A client may hear of a new leader, of new permissions or
+    /// of a write from another member, so those cannot wait for the end of the tick.
     private func handleUpdate() {
         let replica = service.replica
         if replica.accounts.version != view.authVersion || replica.statistics.leader != view.status.leader
@@ -95,7 +97,8 @@ final class ReplicaLinks {
     }
 }
 
-/// The replica's side of one link: the requests that it may withdraw, and the replies of this tick. Confined to the replica's loop.
+/// The replica's side of one link: the requests that it may withdraw, and the replies of this tick. Confined to the
+/// replica's loop.
 final class LinkEnd {
     var batch = ReplyBatch()
     /// Finished backups that the connection loop has not released.
@@ -121,11 +124,15 @@ final class LinkEnd {
         case .call(let body): body(self)
         case .v2Write(let number, let command, let client):
             track(number) {
-                replica.writes.propose(command, client: client) { [self] in complete(.v2(number: number, $0, finish(number))) }
+                replica.writes.propose(command, client: client) { [self] in
+                    complete(.v2(number: number, $0, finish(number)))
+                }
             }
         case .v3Write(let number, let command, let client):
             track(number) {
-                replica.writes.propose(command, client: client) { [self] in complete(.v3(number: number, $0, finish(number))) }
+                replica.writes.propose(command, client: client) { [self] in
+                    complete(.v3(number: number, $0, finish(number)))
+                }
             }
         }
     }

@@ -17,7 +17,9 @@ extension ReplicaProxy: ReplicaBackend {
 
     package var origin: ResponseOrigin { view.status.origin }
     package var appliedIndex: UInt64 { view.status.appliedIndex }
-    package var revisions: (current: Int64, compacted: Int64) { (view.reads.revisions.current, view.reads.revisions.compacted) }
+    package var revisions: (current: Int64, compacted: Int64) {
+        (view.reads.revisions.current, view.reads.revisions.compacted)
+    }
     package var isQuarantined: Bool { view.isQuarantined }
     package var quarantinedMembers: [UInt64] { view.quarantinedMembers }
     package var members: [MemberRecord] { view.members }
@@ -88,7 +90,8 @@ extension ReplicaProxy: ReplicaBackend {
         call(completion) { $0.replica.reads.waitForReadIndex(completion: $1) }
     }
 
-    /// A cache that is ahead of the view may hold data that the view's users must not authorise. `read` then looks again.
+    /// A cache that is ahead of the view may hold data that the view's users must not authorise. `read` then looks
+    /// again.
     package func cached(_ path: TreePath, recursive: Bool) -> CachedRead? {
         if view.isQuarantined { return nil }
         return link.v2Cache.withValue { $0.serve(path, recursive: recursive, at: view.status.keysIndex) }
@@ -109,7 +112,8 @@ extension ReplicaProxy: ReplicaBackend {
         }
         return call(noteIndex) { end, done in
             guard !quorum, encoder != nil, let cached = end.replica.reads.cached(path, recursive: recursive) else {
-                return end.replica.reads.read(path, recursive: recursive, quorum: quorum, encoder: encoder, completion: done)
+                return end.replica.reads.read(
+                    path, recursive: recursive, quorum: quorum, encoder: encoder, completion: done)
             }
             done(ReadResult(cached.outcome, index: end.replica.statistics.keysIndex))
             return .completed
@@ -126,7 +130,9 @@ extension ReplicaProxy: ReplicaBackend {
 
     // MARK: Watches
 
-    package func watch(_ path: TreePath, recursive: Bool, isStream: Bool, since: UInt64, sink: any WatchSink) -> WatchToken {
+    package func watch(_ path: TreePath, recursive: Bool, isStream: Bool, since: UInt64, sink: any WatchSink)
+        -> WatchToken
+    {
         let number = newNumber()
         watches.v2[number] = (sink, isStream)
         send { $0.watches.watch(number, path, recursive: recursive, isStream: isStream, since: since) }
@@ -178,15 +184,20 @@ extension ReplicaProxy: ReplicaBackend {
         ask(completion) { $0.replica.leases.timeToLive(lease: lease, keys: keys, completion: $1) }
     }
 
-    package func changeV2Auth(_ command: V2AuthCommand, client: [UInt8], completion: @escaping (V2AuthChangeResult) -> Void) {
+    package func changeV2Auth(
+        _ command: V2AuthCommand, client: [UInt8], completion: @escaping (V2AuthChangeResult) -> Void
+    ) {
         ask(completion) { $0.replica.accounts.change(command, client: client, completion: $1) }
     }
 
-    package func changeV3Auth(_ command: V3AuthCommand, client: [UInt8], completion: @escaping (V3AuthChangeResult) -> Void) {
+    package func changeV3Auth(
+        _ command: V3AuthCommand, client: [UInt8], completion: @escaping (V3AuthChangeResult) -> Void
+    ) {
         ask(completion) { $0.replica.accounts.change(command, client: client, completion: $1) }
     }
 
-    /// The replica may have changed its users by the time the command arrives, so it gets the version that authorised it.
+    /// The replica may have changed its users by the time the command arrives, so it gets the version that authorised
+    /// it.
     package func change(_ change: MemberChange, completion: @escaping (MemberChangeResult) -> Void) {
         let version = view.authVersion
         ask(completion) { $0.replica.memberChanges.change(change, authVersion: version, completion: $1) }
@@ -194,7 +205,9 @@ extension ReplicaProxy: ReplicaBackend {
 
     package func addLearner(peerURLs: [String], completion: @escaping (MemberChangeResult) -> Void) {
         let version = view.authVersion
-        ask(completion) { $0.replica.memberChanges.addLearner(peerURLs: peerURLs, authVersion: version, completion: $1) }
+        ask(completion) {
+            $0.replica.memberChanges.addLearner(peerURLs: peerURLs, authVersion: version, completion: $1)
+        }
     }
 
     package func promote(member: UInt64, completion: @escaping (PromotionResult) -> Void) {

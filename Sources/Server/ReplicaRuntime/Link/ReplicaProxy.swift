@@ -6,8 +6,8 @@ import V2Store
 
 /// Presents the replica to the client APIs on a connection loop. Confined to that loop.
 ///
-/// Calls travel to the replica in one batch per tick, and their results come back in the replica's order. Properties come from a
-/// view, which changes only in `withLatestView`, and so never in the middle of a handler.
+/// Calls travel to the replica in one batch per tick, and their results come back in the replica's order. Properties
+/// come from a view, which changes only in `withLatestView`, and so never in the middle of a handler.
 package final class ReplicaProxy {
     package var onAuthChange: (() -> Void)?
     /// Receives each new value of `ReplicaStatus.isOutOfService`, before the errors that it causes are delivered.
@@ -89,8 +89,8 @@ package final class ReplicaProxy {
 
     /// Adopts the latest view, reports a change of permissions, and runs `body`.
     ///
-    /// Bytes from a client's socket must be handled this way, after they were read. A request then sees everything that any loop
-    /// had acknowledged when it was sent.
+    /// Bytes from a client's socket must be handled this way, after they were read. A request then sees everything that
+    /// any loop had acknowledged when it was sent.
     package func withLatestView(_ body: () -> Void) {
         // After a failed write, SwiftNIO reads the socket's remaining input in the middle of a handler.
         if isViewInUse { return body() }
@@ -115,7 +115,8 @@ package final class ReplicaProxy {
 
     /// Returns whether work is left.
     private func runSlice() -> Bool {
-        // A backlog gets as much time as the sockets have just had, or a burst of handshakes would starve the responses.
+        // A backlog gets as much time as the sockets have just had, or a burst of handshakes would starve the
+        // responses.
         let length = yieldTime.map { min(.now() - $0, Self.maxSlice) } ?? .zero
         let isDone = deliverReplies(within: TimeSlice(max(length, TimeSlice.standard)))
         let slice = TimeSlice(length)
@@ -132,7 +133,9 @@ package final class ReplicaProxy {
             // After taking the batch, so that the view is at least as new.
             withLatestView {
                 receipts = next.batch.receipts
-                while !slice.isOver, let position = next.rest.popFirst() { deliver(next.batch.replies[position], of: &next) }
+                while !slice.isOver, let position = next.rest.popFirst() {
+                    deliver(next.batch.replies[position], of: &next)
+                }
                 receipts = []
             }
             guard next.rest.isEmpty else {
@@ -148,7 +151,8 @@ package final class ReplicaProxy {
         case .call(let body): body(self)
         case .write(let position): complete(delivery.batch.writes[position])
         case .page(let number, let result): reads.complete(number, result)
-        case .v2Event(let watch, let event, let isTwice): watches.push(delivery.v2Events[event], to: watch, twice: isTwice)
+        case .v2Event(let watch, let event, let isTwice):
+            watches.push(delivery.v2Events[event], to: watch, twice: isTwice)
         case .v2Flush(let watch): watches.v2[watch]?.sink.flushEvents()
         case .v3Events(let stream, let watch, let positions, let revision):
             watches.streams[stream]?.events(delivery.events(at: positions), watch: watch, revision: revision)
@@ -205,7 +209,8 @@ package final class ReplicaProxy {
 
     /// A `call` that cannot be withdrawn.
     func ask<Value: Sendable>(
-        _ completion: @escaping (Value) -> Void, _ begin: @escaping @Sendable (LinkEnd, @escaping (Value) -> Void) -> Void
+        _ completion: @escaping (Value) -> Void,
+        _ begin: @escaping @Sendable (LinkEnd, @escaping (Value) -> Void) -> Void
     ) {
         call(completion) { end, done in
             begin(end, done)
@@ -225,7 +230,9 @@ package final class ReplicaProxy {
     }
 
     @discardableResult
-    package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void) -> RequestToken {
+    package func propose(_ command: Command, client: [UInt8], completion: @escaping (ProposalResult) -> Void)
+        -> RequestToken
+    {
         let number = newNumber()
         completions[number] = .v2Write(completion)
         enqueue(.v2Write(number: number, command, client: client))

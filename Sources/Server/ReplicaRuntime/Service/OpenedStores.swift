@@ -11,7 +11,8 @@ import Workers
 
 /// The stores of a data directory, opened and checked before any worker thread starts.
 ///
-/// `@unchecked Sendable`: the thread that opens the stores hands them to `ReplicaThreads` and does not touch them again.
+/// `@unchecked Sendable`: the thread that opens the stores hands them to `ReplicaThreads` and does not touch them
+/// again.
 struct OpenedStores: @unchecked Sendable {
     let log: LogStore
     let stateWriter: StateWriter
@@ -25,7 +26,8 @@ struct OpenedStores: @unchecked Sendable {
 
     /// Opens and checks the data directory, bootstrapping it if it is empty.
     static func open(
-        _ directory: DataDirectory, _ configuration: ReplicaConfiguration, history: HistorySettings, fileLock: StateFileLock,
+        _ directory: DataDirectory, _ configuration: ReplicaConfiguration, history: HistorySettings,
+        fileLock: StateFileLock,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void
     ) throws(StorageError) -> OpenedStores {
         let isNew = try !LogStore.hasIdentity(directory.log)
@@ -65,13 +67,17 @@ struct OpenedStores: @unchecked Sendable {
             )
         }
         let wal = try WALFile.inspect(ofState: directory.stateDatabase)
-        let stateWriter = try StateWriter(directory.stateDatabase, maxV2Events: configuration.maxV2Events, wal: wal) { _ in
+        let stateWriter = try StateWriter(directory.stateDatabase, maxV2Events: configuration.maxV2Events, wal: wal) {
+            _ in
             logEvent(.verifyingStateDatabase(file: directory.stateDatabase))
         }
         try Verification.quickCheck(log: log, stateWriter: stateWriter)
         if !hadStateDatabase, !isNew, log.tail.position.index > 0 { logEvent(.treeRebuilt(from: 1)) }
-        if configuration.startupVacuumBytes > 0 { try stateWriter.vacuum(ifFreeBytesReach: configuration.startupVacuumBytes) }
-        let capBytes = configuration.derivesQuota ? FileOperations.volumeBytes(directory.member).map(SpaceBudget.capBytes) : nil
+        if configuration.startupVacuumBytes > 0 {
+            try stateWriter.vacuum(ifFreeBytesReach: configuration.startupVacuumBytes)
+        }
+        let capBytes =
+            configuration.derivesQuota ? FileOperations.volumeBytes(directory.member).map(SpaceBudget.capBytes) : nil
         try stateWriter.assessQuota(capBytes: capBytes)
         let stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
         if configuration.forbidsV2Keys { try requireNoV2Keys(in: stateReader) }
@@ -96,7 +102,8 @@ struct OpenedStores: @unchecked Sendable {
                 members: stateMachine.members, applied: stateMachine.applied.index, peerURLs: configuration.peerURLs)
             logEvent(
                 .forcedNewCluster(
-                    log.identity.member, cluster: log.identity.cluster, commit: log.hardState.commit, hadOtherMembers: isForced))
+                    log.identity.member, cluster: log.identity.cluster, commit: log.hardState.commit,
+                    hadOtherMembers: isForced))
             if isForced, let uncommitted { logEvent(.assumedCommitted(uncommitted.description)) }
             // The operator has chosen this member's state as the cluster's.
             try MarkerFile.diverged.remove(in: directory)
@@ -110,7 +117,8 @@ struct OpenedStores: @unchecked Sendable {
         try applyCommittedRemovals(of: log, stateMachine, stateWriter, logEvent)
         let applied = stateMachine.applied.index
         let contents = StoredReplica.Log(
-            hardState: log.hardState, terms: try log.termRuns(), changes: try log.configurationChanges(applied: applied),
+            hardState: log.hardState, terms: try log.termRuns(),
+            changes: try log.configurationChanges(applied: applied),
             unapplied: try log.membershipEntries(after: applied), bytes: try log.bytesUsed())
         let stored = StoredReplica(
             member: log.identity.member, cluster: log.identity.cluster, log: contents,
@@ -145,17 +153,19 @@ struct OpenedStores: @unchecked Sendable {
 
     /// Applies the committed log first if it contains a removal.
     ///
-    /// This member must not talk to a removed member even while the log is being applied, because that member may have a term
-    /// that this one must not adopt.
+    /// This member must not talk to a removed member even while the log is being applied, because that member may have
+    /// a term that this one must not adopt.
     private static func applyCommittedRemovals(
-        of log: LogStore, _ stateMachine: StateMachine, _ stateWriter: StateWriter, _ logEvent: (ReplicaLogEvent) -> Void
+        of log: LogStore, _ stateMachine: StateMachine, _ stateWriter: StateWriter,
+        _ logEvent: (ReplicaLogEvent) -> Void
     ) throws(StorageError) {
         let unapplied = UnappliedMembership(entries: try log.membershipEntries(after: stateMachine.applied.index))
         guard let last = unapplied.lastRemoval, last <= log.hardState.commit else { return }
         let before = stateMachine.members
         try log.applyCommitted(to: stateMachine, in: stateWriter)
         for member in stateMachine.members
-        where member.isRemoved && member.id != .none && !before.contains(where: { $0.id == member.id && $0.isRemoved }) {
+        where member.isRemoved && member.id != .none && !before.contains(where: { $0.id == member.id && $0.isRemoved })
+        {
             logEvent(.memberRemoved(member.id, cluster: log.identity.cluster))
         }
     }

@@ -20,7 +20,9 @@ package final class ReplicaService: @unchecked Sendable {
     /// Nil until the first connection loop is linked.
     private var links: ReplicaLinks?
 
-    private init(loop: any EventLoop, replica: Replica, files: DirectoryFiles, queues: WorkerQueues, network: PeerConnections) {
+    private init(
+        loop: any EventLoop, replica: Replica, files: DirectoryFiles, queues: WorkerQueues, network: PeerConnections
+    ) {
         self.loop = loop
         self.replica = replica
         self.files = files
@@ -35,20 +37,25 @@ package final class ReplicaService: @unchecked Sendable {
     ///   - importID: See `PeerIdentity.importID`.
     ///   - logEvent: Receives events for the server log, on any thread.
     ///   - fail: Called on a fatal storage error or corruption. Must end the process.
-    ///   - onStart: Called on the loop just before the replica starts, and therefore before `onRemoved` and `onPublished`.
+    ///   - onStart: Called on the loop just before the replica starts, and therefore before `onRemoved` and
+    ///     `onPublished`.
     ///   - onRemoved: Called on the loop when the cluster has removed this member. Must end the process.
-    ///   - onPublished: Called on the loop when this member has caught up and its name and URLs are applied, so that it can serve
-    ///     clients.
+    ///   - onPublished: Called on the loop when this member has caught up and its name and URLs are applied, so that it
+    ///     can serve clients.
     package static func open(
         _ directory: DataDirectory, _ configuration: ReplicaConfiguration, history: HistorySettings = .off,
-        on loop: any EventLoop, peerTLS: TLSPolicy = .system, peerLimits: PeerLimits = PeerLimits(), scrubber: Scrubber? = nil,
+        on loop: any EventLoop, peerTLS: TLSPolicy = .system, peerLimits: PeerLimits = PeerLimits(),
+        scrubber: Scrubber? = nil,
         importID: UInt64 = 0, logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
-        logPeerEvent: @escaping @Sendable (PeerLogEvent) -> Void = { _ in }, fail: @escaping @Sendable (StorageError) -> Never,
-        onStart: @escaping @Sendable (ReplicaService) -> Void = { _ in }, onRemoved: @escaping @Sendable () -> Void = {},
+        logPeerEvent: @escaping @Sendable (PeerLogEvent) -> Void = { _ in },
+        fail: @escaping @Sendable (StorageError) -> Never,
+        onStart: @escaping @Sendable (ReplicaService) -> Void = { _ in },
+        onRemoved: @escaping @Sendable () -> Void = {},
         onPublished: @escaping @Sendable () -> Void
     ) throws(StorageError) -> ReplicaService {
         let fileLock = StateFileLock()
-        let opened = try OpenedStores.open(directory, configuration, history: history, fileLock: fileLock, logEvent: logEvent)
+        let opened = try OpenedStores.open(
+            directory, configuration, history: history, fileLock: fileLock, logEvent: logEvent)
         try fileLock.track(directory.stateDatabase)
         let scrubber = scrubber ?? Scrubber(directory, interval: 0) { _ in }
         let identity = opened.log.identity
@@ -58,7 +65,8 @@ package final class ReplicaService: @unchecked Sendable {
         let queues = WorkerQueues(loop: loop, files: files, requestTimeout: configuration.requestTimeoutNanoseconds)
         let network = PeerConnections(of: identity.member, addresses: PeerAddressRecorder(directory))
         let host = ReplicaHost(
-            run: .random(in: .min ... .max), timers: LoopTimers(loop), log: queues, state: queues, files: files, network: network,
+            run: .random(in: .min ... .max), timers: LoopTimers(loop), log: queues, state: queues, files: files,
+            network: network,
             logEvent: logEvent,
             fail: { fail(.failed($0)) }, onRemoved: onRemoved)
         let replica = Replica(configuration, opened.stored, host: host)
@@ -92,16 +100,20 @@ package final class ReplicaService: @unchecked Sendable {
         return service
     }
 
-    /// Creates the archive directory ahead of `open`, so that an unusable one is found before the data directory is changed.
-    package static func prepareArchive(at path: String) throws(StorageError) { try ArchiveWorker.prepare(archive: path) }
+    /// Creates the archive directory ahead of `open`, so that an unusable one is found before the data directory is
+    /// changed.
+    package static func prepareArchive(at path: String) throws(StorageError) {
+        try ArchiveWorker.prepare(archive: path)
+    }
 
-    /// Transfers the leadership if possible, fails all pending requests, then lets the threads write their remaining work and
-    /// joins them. `done` is called on the loop.
+    /// Transfers the leadership if possible, fails all pending requests, then lets the threads write their remaining
+    /// work and joins them. `done` is called on the loop.
     package func stop(_ done: @escaping @Sendable () -> Void) {
         onLoop.leadership.handOver { [self] in if replica.stop() { queues.stop(done) } else { done() } }
     }
 
-    /// Connects a connection loop, which makes a `ReplicaProxy` of the result. Called on the replica's loop, after its start.
+    /// Connects a connection loop, which makes a `ReplicaProxy` of the result. Called on the replica's loop, after its
+    /// start.
     package func link(to connectionLoop: any EventLoop) throws(StorageError) -> ReplicaLink {
         loop.preconditionInEventLoop()
         if let links { return try links.add(connectionLoop) }
@@ -123,8 +135,11 @@ package final class ReplicaService: @unchecked Sendable {
 
     /// Prepares a snapshot for a member that is healing. The caller asks for one at a time, and closes its source.
     ///
-    /// The log is not pinned for it. If the download outlasts the retained entries, Raft sends the member another snapshot.
-    package func makeHealingSnapshot(completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any Cancellable {
+    /// The log is not pinned for it. If the download outlasts the retained entries, Raft sends the member another
+    /// snapshot.
+    package func makeHealingSnapshot(completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void)
+        -> any Cancellable
+    {
         // The replica numbers its own copies from 1.
         files.makeSnapshot(number: 0, completion: completion)
     }
@@ -140,7 +155,9 @@ package final class ReplicaService: @unchecked Sendable {
 
     var statistics: ReplicaStatistics {
         let threads = queues.threads
-        let pinned = (log: threads?.log.readerGuard.pinnedBytes ?? 0, tree: threads?.flushWorker.readerGuard.pinnedBytes ?? 0)
+        let pinned = (
+            log: threads?.log.readerGuard.pinnedBytes ?? 0, tree: threads?.flushWorker.readerGuard.pinnedBytes ?? 0
+        )
         var counters = replica.statistics.counters(pinnedWALBytes: pinned)
         links?.readCounts.withLockedValue { reads in
             counters.mvcc.ranges += reads.ranges

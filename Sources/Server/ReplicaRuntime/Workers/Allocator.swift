@@ -2,14 +2,14 @@ import Codec
 import Glibc
 import NIOConcurrencyHelpers
 
-/// Tuning of glibc's allocator. The functions are looked up with `dlsym`, because Swift does not import them and other C
-/// libraries lack them.
+/// Tuning of glibc's allocator. The functions are looked up with `dlsym`, because Swift does not import them and other
+/// C libraries lack them.
 package enum Allocator {
     /// Makes the allocator return freed blocks of 4 MiB or more to the system immediately.
     ///
-    /// By default glibc raises this threshold to the size of the largest block ever freed, up to 32 MiB. Large values freed by
-    /// many threads then stay in the process. With a lower threshold, each page of a list would be built in newly mapped memory,
-    /// which costs a fifth of its CPU time.
+    /// By default glibc raises this threshold to the size of the largest block ever freed, up to 32 MiB. Large values
+    /// freed by many threads then stay in the process. With a lower threshold, each page of a list would be built in
+    /// newly mapped memory, which costs a fifth of its CPU time.
     package static func returnLargeBlocks() {
         _ = mallopt?(mmapThreshold, 4 << 20)
         _ = mallopt?(trimThreshold, usualSpareBytes)
@@ -17,8 +17,8 @@ package enum Allocator {
 
     /// Lets each arena keep 8 MiB free at its end for a second, so that the next page of a list causes no page faults.
     ///
-    /// Otherwise it keeps little. `malloc_trim` does not return that part, and there are eight arenas for each core, which
-    /// short-lived threads would fill one by one.
+    /// Otherwise it keeps little. `malloc_trim` does not return that part, and there are eight arenas for each core,
+    /// which short-lived threads would fill one by one.
     package static func keepSparePages() {
         sparePagesDeadline.withLockedValue { deadline in
             if deadline == nil { _ = mallopt?(trimThreshold, 8 << 20) }
@@ -26,10 +26,11 @@ package enum Allocator {
         }
     }
 
-    /// Ends `keepSparePages` and returns free pages, each when it is due. Call it at least once a second, also under load.
+    /// Ends `keepSparePages` and returns free pages, each when it is due. Call it at least once a second, also under
+    /// load.
     ///
-    /// Short-lived threads take the arenas in turn, so over hours each grows to the size of the largest job. Later allocations
-    /// spread over those free pages, and a member that is never idle would keep them all.
+    /// Short-lived threads take the arenas in turn, so over hours each grows to the size of the largest job. Later
+    /// allocations spread over those free pages, and a member that is never idle would keep them all.
     static func maintain() {
         let now = WallClock.monotonic
         sparePagesDeadline.withLockedValue { deadline in
@@ -41,8 +42,8 @@ package enum Allocator {
         if now > nextTrim.withLockedValue({ $0 }) { returnFreePages() }
     }
 
-    /// Returns the free pages between allocated blocks; by itself glibc trims only the end of each arena. This blocks other
-    /// allocations: usually for a millisecond, but for tens of them if a large heap has thousands of holes.
+    /// Returns the free pages between allocated blocks; by itself glibc trims only the end of each arena. This blocks
+    /// other allocations: usually for a millisecond, but for tens of them if a large heap has thousands of holes.
     static func returnFreePages() {
         let start = WallClock.monotonic
         _ = trim?(0)

@@ -14,7 +14,8 @@ import Workers
 
 /// The history thread, which runs the steps of the `Archiver` and gives its long work threads of their own.
 ///
-/// `@unchecked Sendable`: `archiver` and `deletionStalledSince` are confined to the thread once that has started; the rest is Sendable itself.
+/// `@unchecked Sendable`: `archiver` and `deletionStalledSince` are confined to the thread once that has started; the
+/// rest is Sendable itself.
 package final class ArchiveWorker: @unchecked Sendable {
     private enum Item: Sendable {
         /// Frees this much disk space if the history has it, then wakes the inbox.
@@ -58,7 +59,8 @@ package final class ArchiveWorker: @unchecked Sendable {
 
     /// Does no I/O that grows with the history.
     package init(
-        _ directory: DataDirectory, _ settings: HistorySettings, identity: Identity, logEnd: Index, fileLock: StateFileLock,
+        _ directory: DataDirectory, _ settings: HistorySettings, identity: Identity, logEnd: Index,
+        fileLock: StateFileLock,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void
     ) {
         writer = HistoryWriter(directory: directory.history, identity: identity)
@@ -66,7 +68,8 @@ package final class ArchiveWorker: @unchecked Sendable {
         let command = ArchiveCommand(settings.archiveCommand ?? "")
         let host = ArchiverHost(
             start: { [shared] in ArchiveWorker.start($0, shared) },
-            runCommand: { (path, name, cancellation) throws(StorageError) in try command.run(path: path, name: name, cancellation)
+            runCommand: { (path, name, cancellation) throws(StorageError) in
+                try command.run(path: path, name: name, cancellation)
             },
             freeze: { [shared] in shared.freezeForBase($0) },
             report: { [shared] event in
@@ -85,7 +88,8 @@ package final class ArchiveWorker: @unchecked Sendable {
             throw .rejected("cannot use the archive directory: \(error); \(advice)")
         }
         guard access(path, R_OK | W_OK | X_OK) == 0 else {
-            throw .rejected("cannot write to the archive directory \(path): \(FileOperations.errorText(errno)); \(advice)")
+            throw .rejected(
+                "cannot write to the archive directory \(path): \(FileOperations.errorText(errno)); \(advice)")
         }
     }
 
@@ -97,14 +101,18 @@ package final class ArchiveWorker: @unchecked Sendable {
                 for name in try FileOperations.list(path) { try FileOperations.remove(path + "/" + name) }
                 rmdir(path)
                 logEvent(.history("the history is turned off; removed \(path)", isWarning: false))
-            } catch { logEvent(.history("the history is turned off, but \(error); remove \(path) by hand", isWarning: true)) }
+            } catch {
+                logEvent(.history("the history is turned off, but \(error); remove \(path) by hand", isWarning: true))
+            }
         }
     }
 
     private static func start(_ work: ArchiverWork, _ shared: Shared) {
         if work.kind == .base {
             shared.isBaseStreamed.store(false, ordering: .relaxed)
-            shared.base.withLock { if $0.isForbidden { work.cancellation.cancel() } else { $0.cancellation = work.cancellation } }
+            shared.base.withLock {
+                if $0.isForbidden { work.cancellation.cancel() } else { $0.cancellation = work.cancellation }
+            }
         }
         shared.running.add(1, ordering: .relaxed)
         let pool: BackgroundPool = work.kind == .archive ? .member : .copies
@@ -134,9 +142,12 @@ package final class ArchiveWorker: @unchecked Sendable {
         let deadline = WallClock.monotonic + Self.drainNanoseconds
         archiver.beginShutdown()
         step(items)
-        while !archiver.isDrained, WallClock.monotonic < deadline { step(shared.inbox.takeAll(timeoutMilliseconds: 50)) }
+        while !archiver.isDrained, WallClock.monotonic < deadline {
+            step(shared.inbox.takeAll(timeoutMilliseconds: 50))
+        }
         archiver.finishShutdown()
-        // A cancelled command must be killed before the process exits. A copy to a hanging file system cannot be waited for.
+        // A cancelled command must be killed before the process exits. A copy to a hanging file system cannot be waited
+        // for.
         shared.workEnded.wait(deadline: WallClock.monotonic.nanoseconds + HistorySettings.second) {
             shared.running.load(ordering: .relaxed) == 0
         }
@@ -151,14 +162,16 @@ package final class ArchiveWorker: @unchecked Sendable {
         ArchiveCommand.reapOrphans()
         let time = ArchiverTime(monotonic: WallClock.monotonic, wall: WallClock.systemTime)
         archiver.isSuspended = shared.isSuspended.load(ordering: .relaxed)
-        archiver.step(at: time, neededBytes: max(requests.map(\.bytes).max() ?? 0, bytesNeededForDeletion(at: time.monotonic)))
+        archiver.step(
+            at: time, neededBytes: max(requests.map(\.bytes).max() ?? 0, bytesNeededForDeletion(at: time.monotonic)))
         published.withLock { $0 = archiver.status }
         let archived = archiver.status.destinations.map { max($0.index, $0.baseIndex) }.min() ?? .max
         appliedTimes.withLock { $0.discard(upTo: archived) }
         for request in requests { request.done.wake() }
     }
 
-    /// The free space that a stalled deletion may need: the size of the store, and half of it again if that is mostly keys.
+    /// The free space that a stalled deletion may need: the size of the store, and half of it again if that is mostly
+    /// keys.
     ///
     /// At the quota, the second figure costs the whole history. It counts only once the first has not helped.
     private func bytesNeededForDeletion(at now: MonotonicTime) -> Int {

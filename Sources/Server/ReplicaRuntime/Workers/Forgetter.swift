@@ -9,7 +9,8 @@ import Workers
 
 /// Carries out `etclitectl forget` on this member. See "Forgetting" in docs/architecture/history.md.
 ///
-/// Each step runs on the thread that owns its files, and starts the next. Only the last one is recorded, so a restart repeats all.
+/// Each step runs on the thread that owns its files, and starts the next. Only the last one is recorded, so a restart
+/// repeats all.
 final class Forgetter: Sendable {
     private struct Progress {
         var finished: UInt64
@@ -29,7 +30,8 @@ final class Forgetter: Sendable {
 
     /// - Parameter logEnd: The last index of the log. A record beyond it is from databases that have been replaced.
     init(
-        _ directory: DataDirectory, _ settings: HistorySettings, logEnd: Index, scrubber: Scrubber, flushWorker: FlushWorker,
+        _ directory: DataDirectory, _ settings: HistorySettings, logEnd: Index, scrubber: Scrubber,
+        flushWorker: FlushWorker,
         logEraser: LogEraser, archiveWorker: ArchiveWorker?, logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void
     ) {
         self.directory = directory.path
@@ -43,10 +45,13 @@ final class Forgetter: Sendable {
         progress = Mutex(Progress(finished: min(recorded, logEnd.value)))
         if recorded > logEnd.value {
             let problem = "\(directory.member)/forgotten is unreadable or ahead of the Raft log"
-            logEvent(.history("\(problem), so this member may have old values; run etclitectl forget again", isWarning: true))
+            logEvent(
+                .history("\(problem), so this member may have old values; run etclitectl forget again", isWarning: true)
+            )
         }
         do { try directory.limitForgottenEntry(to: logEnd.value) } catch {
-            logEvent(.history("\(error); remove the cause and restart before you run etclitectl forget", isWarning: true))
+            logEvent(
+                .history("\(error); remove the cause and restart before you run etclitectl forget", isWarning: true))
         }
         flushWorker.eraser.onForgetting.set { [weak self] forgetting in
             self?.progress.withLock { $0.latest = forgetting }
@@ -101,7 +106,9 @@ final class Forgetter: Sendable {
                 let paths = DataDirectory(path: directory)
                 // Its removal at the start may have failed.
                 if archiveWorker == nil {
-                    for name in try FileOperations.list(paths.history) { try FileOperations.remove(paths.history + "/" + name) }
+                    for name in try FileOperations.list(paths.history) {
+                        try FileOperations.remove(paths.history + "/" + name)
+                    }
                 }
                 try paths.finishForgetting(entry: forgetting.entry)
                 end(forgetting, nil)

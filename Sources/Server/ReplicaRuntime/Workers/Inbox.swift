@@ -1,8 +1,8 @@
 import Background
 import Codec
 
-/// A queue with one consumer thread, which takes all queued items at once. Batches therefore grow with the consumer's latency,
-/// without a timer or tuning.
+/// A queue with one consumer thread, which takes all queued items at once. Batches therefore grow with the consumer's
+/// latency, without a timer or tuning.
 ///
 /// The queue is unbounded, because the event loop must not block. The producers bound each instance:
 ///

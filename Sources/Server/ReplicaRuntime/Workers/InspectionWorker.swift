@@ -7,8 +7,8 @@ import StorageFiles
 import Synchronization
 import Workers
 
-/// Runs the queries of `etclitectl history`, `diff` and `du` in the background. They read only files, so the apply thread passes
-/// each one on when the changes before it are flushed.
+/// Runs the queries of `etclitectl history`, `diff` and `du` in the background. They read only files, so the apply
+/// thread passes each one on when the changes before it are flushed.
 final class InspectionWorker: Sendable {
     let isRecording: Bool
     let forgetter: Forgetter?
@@ -33,11 +33,14 @@ final class InspectionWorker: Sendable {
     }
 
     /// See `InspectionBackend.inspect`. `work` is called once, even after a cancellation, unless the member stops.
-    func submit(_ work: @escaping @Sendable (Inspection) -> Void, through applyWorker: ApplyWorker) -> @Sendable () -> Void {
+    func submit(_ work: @escaping @Sendable (Inspection) -> Void, through applyWorker: ApplyWorker)
+        -> @Sendable () -> Void
+    {
         let cancellation = CancellationToken()
         let query = StateQuery.awaitFlush(cancellation) { [self] flushed in
             pool.submit(
-                run: { work(Inspection(self, flushed: flushed, cancellation: cancellation)) }, interrupt: cancellation.cancel)
+                run: { work(Inspection(self, flushed: flushed, cancellation: cancellation)) },
+                interrupt: cancellation.cancel)
         }
         applyWorker.submit(.query(query))
         return cancellation.cancel
@@ -62,7 +65,8 @@ final class InspectionWorker: Sendable {
 }
 
 extension StateFileLock {
-    /// Opens a new reader for one scan, because a snapshot may have replaced the file. An open reader keeps working after a swap.
+    /// Opens a new reader for one scan, because a snapshot may have replaced the file. An open reader keeps working
+    /// after a swap.
     func beginRead(of path: String) throws(StorageError) -> StateReader {
         try withLock { () throws(StorageError) in
             let reader = try StateReader(path: path, as: .reader)

@@ -4,8 +4,8 @@ import RaftLog
 import Replication
 import StorageFiles
 
-/// The fetch thread: reads entries that a peer needs and that are no longer in memory, concurrently with the log thread. The
-/// machine requests one message per member at a time.
+/// The fetch thread: reads entries that a peer needs and that are no longer in memory, concurrently with the log
+/// thread. The machine requests one message per member at a time.
 ///
 /// `@unchecked Sendable`: confined to its thread, except for `inbox`.
 final class LogFetcher: @unchecked Sendable {

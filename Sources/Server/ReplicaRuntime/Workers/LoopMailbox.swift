@@ -15,13 +15,14 @@ extension LoopMessage {
     }
 }
 
-/// Carries messages from the worker threads to the replica's event loop, in order and with one wake-up per burst. A long burst is
-/// spread over several event-loop ticks, so that sockets and timers are not starved.
+/// Carries messages from the worker threads to the replica's event loop, in order and with one wake-up per burst. A
+/// long burst is spread over several event-loop ticks, so that sockets and timers are not starved.
 ///
-/// The queue is bounded by its producers: applied results by what the loop has dispatched (`ApplyTracker`), and large read
-/// results by `postWithBackpressure`.
+/// The queue is bounded by its producers: applied results by what the loop has dispatched (`ApplyTracker`), and large
+/// read results by `postWithBackpressure`.
 final class LoopMailbox: Sendable {
-    /// Large results that may be on their way to the connection loops. They count as queued until the last reference is released.
+    /// Large results that may be on their way to the connection loops. They count as queued until the last reference is
+    /// released.
     final class Receipt: Sendable {
         private let mailbox: LoopMailbox
         private let bytes: Int

@@ -35,8 +35,10 @@ final class ReplicaThreads: Sendable {
     private let applyThread: WorkerThread
     private let flushThread: WorkerThread
 
-    init(_ opened: OpenedStores, scrubber: Scrubber, history: HistorySettings, quotaBytes: Int?, _ environment: WorkerEnvironment)
-    {
+    init(
+        _ opened: OpenedStores, scrubber: Scrubber, history: HistorySettings, quotaBytes: Int?,
+        _ environment: WorkerEnvironment
+    ) {
         let directory = environment.directory
         self.scrubber = scrubber
         var settings = environment.settings
@@ -52,11 +54,13 @@ final class ReplicaThreads: Sendable {
             directory, history, logEnd: opened.log.tail.position.index, scrubber: scrubber, flushWorker: flushWorker,
             logEraser: logEraser, archiveWorker: opened.archiveWorker, logEvent: environment.logEvent)
         inspector = InspectionWorker(
-            directory, isRecording: opened.stateMachine.isRecording, fileLock: environment.fileLock, forgetter: forgetter,
+            directory, isRecording: opened.stateMachine.isRecording, fileLock: environment.fileLock,
+            forgetter: forgetter,
             fail: environment.fail)
         opened.stateMachine.localMember = opened.log.identity.member
         let pools = ReadPool.Environment(
-            path: directory.stateDatabase, pins: flushWorker.revisionPins, mailbox: environment.mailbox, fail: environment.fail)
+            path: directory.stateDatabase, pins: flushWorker.revisionPins, mailbox: environment.mailbox,
+            fail: environment.fail)
         readPools = ReadPools(pools) { [host] in host.wake(.apply) }
         let detached = CatchUpReads(readPools, v2Scans: scanWorker) { [host] in host.wake(.apply) }
         applyWorker = ApplyWorker(
@@ -75,8 +79,8 @@ final class ReplicaThreads: Sendable {
         scrubber.start(flushWorker, fileLock: environment.fileLock, fail: environment.fail)
     }
 
-    /// Stops the threads in pipeline order, so that everything proposed is written, everything dispatched is applied and
-    /// everything applied is flushed and archived.
+    /// Stops the threads in pipeline order, so that everything proposed is written, everything dispatched is applied
+    /// and everything applied is flushed and archived.
     func stop() {
         fetcher.stop()
         scrubber.stop()

@@ -10,7 +10,8 @@ import Workers
 
 /// The background scrub: finds corruption in `tree.db` and `log.db` that no request reads.
 ///
-/// It runs `StateCheck` on a thread of its own: periodically at a low pace, and at full speed when the member is under suspicion.
+/// It runs `StateCheck` on a thread of its own: periodically at a low pace, and at full speed when the member is under
+/// suspicion.
 package final class Scrubber: Sendable {
     package struct Metrics: Sendable {
         package var passes: UInt64 = 0
@@ -37,7 +38,8 @@ package final class Scrubber: Sendable {
     private static let delayNanoseconds: Int64 = 2_000_000_000
     /// A periodic pass sleeps this many times as long as it works.
     private static let sleepFactor: Int64 = 9
-    /// The pause after a pass is at least this multiple of its duration, so that a large store is not read continuously.
+    /// The pause after a pass is at least this multiple of its duration, so that a large store is not read
+    /// continuously.
     private static let pauseFactor: Int64 = 20
     /// A file up to this size is read in one short transaction, which spares it the checkpoint of a freeze.
     private static let maxUnfrozenBytes = 8 << 20
@@ -83,7 +85,8 @@ package final class Scrubber: Sendable {
         var requests = [@Sendable () -> Void]()
         var pause = Self.delayNanoseconds
         while true {
-            requests += inbox.takeAll(timeoutMilliseconds: interval > 0 || !requests.isEmpty ? Int(pause / 1_000_000) : nil)
+            requests += inbox.takeAll(
+                timeoutMilliseconds: interval > 0 || !requests.isEmpty ? Int(pause / 1_000_000) : nil)
             let start = WallClock.monotonic
             let cancellation = CancellationToken()
             running.withLock { $0 = cancellation }
@@ -137,7 +140,7 @@ package final class Scrubber: Sendable {
         counters.withLock {
             $0.bytes = $0.bytes + UInt64(bytes)
             $0.leftovers = text
-         }
+        }
         return true
     }
 

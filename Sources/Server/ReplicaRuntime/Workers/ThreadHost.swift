@@ -48,16 +48,20 @@ final class ThreadHost: WorkerHost, Sendable {
         }
     }
 
-    private func run<Item>(_ inbox: Inbox<Item>, _ progress: DiskProgress?, _ step: ([Item]) throws(StorageError) -> NextStep) {
+    private func run<Item>(
+        _ inbox: Inbox<Item>, _ progress: DiskProgress?, _ step: ([Item]) throws(StorageError) -> NextStep
+    ) {
         do throws(StorageError) {
             var next = try step([])
             while case .wait(let deadline) = next {
-                next = try step(progress?.whileIdle { inbox.takeAll(deadline: deadline) } ?? inbox.takeAll(deadline: deadline))
+                next = try step(
+                    progress?.whileIdle { inbox.takeAll(deadline: deadline) } ?? inbox.takeAll(deadline: deadline))
             }
         } catch { environment.fail(error) }
     }
 
-    /// Frees `value` on the flush thread unless that has a backlog, because values would pile up while it waits for the disk.
+    /// Frees `value` on the flush thread unless that has a backlog, because values would pile up while it waits for the
+    /// disk.
     func free(_ value: any Sendable) { if flushInbox.count < Self.maxQueuedFrees { flushInbox.submit(.free(value)) } }
 
     // MARK: WorkerHost
@@ -98,6 +102,10 @@ final class ThreadHost: WorkerHost, Sendable {
         WritePacer.rule.withLockedValue { $0.recordCommit(from: start, to: monotonic) }
     }
 
-    func apply(_ entry: LogEntry, to machine: StateMachine) throws(StorageError) -> AppliedOutcome { try machine.apply(entry) }
-    func write(_ buffer: WriteBuffer, to store: StateWriter) throws(StorageError) -> StateHash { try store.write(buffer) }
+    func apply(_ entry: LogEntry, to machine: StateMachine) throws(StorageError) -> AppliedOutcome {
+        try machine.apply(entry)
+    }
+    func write(_ buffer: WriteBuffer, to store: StateWriter) throws(StorageError) -> StateHash {
+        try store.write(buffer)
+    }
 }

@@ -10,13 +10,15 @@ import Synchronization
 import V2Store
 import Workers
 
-/// Runs, one at a time, the v2 reads that would block the apply thread: large directory listings and long history scans.
+/// Runs, one at a time, the v2 reads that would block the apply thread: large directory listings and long history
+/// scans.
 ///
-/// The apply thread flushes the state database first. A listing is then read in one transaction and written to an unlinked file,
-/// which the client API sends. No client can therefore keep the transaction open, and only one row is in memory at a time.
+/// The apply thread flushes the state database first. A listing is then read in one transaction and written to an
+/// unlinked file, which the client API sends. No client can therefore keep the transaction open, and only one row is in
+/// memory at a time.
 ///
-/// `@unchecked Sendable`: `register` and `readWithoutFile` are set before the first scan and then only read; everything else
-/// is constant or synchronized.
+/// `@unchecked Sendable`: `register` and `readWithoutFile` are set before the first scan and then only read; everything
+/// else is constant or synchronized.
 final class V2ScanWorker: @unchecked Sendable {
     /// Returns a watch to the apply thread after no matching event was found before `since`.
     var register: @Sendable (V2WatchScan) -> Void = { _ in }
@@ -42,7 +44,9 @@ final class V2ScanWorker: @unchecked Sendable {
 
     func submit(_ listing: V2Listing) {
         let cancelled = LoopMessage.read(number: listing.number, ReadResult(.unavailable(.stopped), index: 0))
-        submit(from: listing.encoder?.client ?? [], listing.cancellation, ifWithdrawn: cancelled) { self.serve(listing) }
+        submit(from: listing.encoder?.client ?? [], listing.cancellation, ifWithdrawn: cancelled) {
+            self.serve(listing)
+        }
     }
 
     func submit(_ scan: V2WatchScan) {
@@ -96,8 +100,8 @@ final class V2ScanWorker: @unchecked Sendable {
         }
     }
 
-    /// Corruption is fatal wherever it is found. Any other error, such as running out of file descriptors, fails only this
-    /// request.
+    /// Corruption is fatal wherever it is found. Any other error, such as running out of file descriptors, fails only
+    /// this request.
     private func report(_ error: StorageError) {
         if case .corrupted = error { environment.fail(error) }
         environment.logEvent(.scanFailed(error.description))
@@ -166,7 +170,9 @@ final class V2ScanWorker: @unchecked Sendable {
         defer { reader.close() }
         while true {
             // The apply thread would only submit a cancelled scan again. The rejection makes the loop unwatch the path.
-            if scan.cancellation.isCancelled { return environment.mailbox.post([.watchRejected(scan.token, scan.path)]) }
+            if scan.cancellation.isCancelled {
+                return environment.mailbox.post([.watchRejected(scan.token, scan.path)])
+            }
             try reader.beginRead()
             let state = try reader.runningState()
             let oldest = try reader.oldestEvent() ?? state.keysIndex + 1
@@ -188,7 +194,8 @@ final class V2ScanWorker: @unchecked Sendable {
     }
 
     private func postResult(_ scan: V2WatchScan, _ lookup: EventLookup, _ index: UInt64) {
-        environment.mailbox.postWithBackpressure([.watch(scan.token, scan.path, lookup, index: index)], bytes: lookup.bytes)
+        environment.mailbox.postWithBackpressure(
+            [.watch(scan.token, scan.path, lookup, index: index)], bytes: lookup.bytes)
     }
 }
 

@@ -9,7 +9,9 @@ package enum WritePacer {
     static let rule = NIOLockedValueBox(PacingRule())
 
     /// Paces all that `body` writes on this thread.
-    package static func run<Value, Failure>(backlog: @escaping () -> Double = { 0 }, _ body: () throws(Failure) -> Value)
+    package static func run<Value, Failure>(
+        backlog: @escaping () -> Double = { 0 }, _ body: () throws(Failure) -> Value
+    )
         throws(Failure) -> Value
     {
         try DiskPacing.run(pause: { pause(backlog: backlog()) }, isBehind: { backlog() >= 1 }, body)

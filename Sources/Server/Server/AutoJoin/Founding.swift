@@ -3,7 +3,8 @@ import NIOCore
 import ReplicaRuntime
 import StorageFiles
 
-/// The part of `--auto-join` in a member whose cluster is not established yet. See docs/architecture/auto-join.md#founding.
+/// The part of `--auto-join` in a member whose cluster is not established yet. See
+/// docs/architecture/auto-join.md#founding.
 struct Founding: Sendable {
     /// The member's own state, as it enters a decision.
     struct LocalState: Sendable {
@@ -21,7 +22,8 @@ struct Founding: Sendable {
     }
 
     let listed: ListedMembers
-    /// The request timeout. A reason to give up must hold this long, because an election in progress looks like a lost quorum.
+    /// The request timeout. A reason to give up must hold this long, because an election in progress looks like a lost
+    /// quorum.
     let timeout: Duration
 
     /// Blocks the main thread until the cluster is established, or the member gives it up.
@@ -39,7 +41,9 @@ struct Founding: Sendable {
         var givingUpSince: ContinuousClock.Instant?
         while stage != .established {
             let answers = try client.wait { await listed.askOthers(using: client) }
-            let local = try client.wait { [stage] in try await replica.loop.submit { LocalState(replica, stage: stage) }.get() }
+            let local = try client.wait { [stage] in
+                try await replica.loop.submit { LocalState(replica, stage: stage) }.get()
+            }
             switch decide(local, answers) {
             case .advance(let next):
                 try next.record(in: directory)
@@ -63,12 +67,14 @@ struct Founding: Sendable {
         return nil
     }
 
-    /// Lets the other members take over the last stage. Otherwise this one could acknowledge a write and die, and leave a quorum
-    /// that still waits for its confirmation.
+    /// Lets the other members take over the last stage. Otherwise this one could acknowledge a write and die, and leave
+    /// a quorum that still waits for its confirmation.
     private func waitForFellows(of cluster: UInt64, using client: PeerClient) throws {
         let end = ContinuousClock.now + timeout
         while ContinuousClock.now < end {
-            let fellows = try client.wait { await listed.askOthers(using: client) }.filter { $0.status?.cluster == cluster }
+            let fellows = try client.wait { await listed.askOthers(using: client) }.filter {
+                $0.status?.cluster == cluster
+            }
             if fellows.compactMap(\.status?.stage).allSatisfy({ $0 == .established }) { return }
             try client.wait { try await Task.sleep(for: WaitLog.pause) }
         }
@@ -77,14 +83,18 @@ struct Founding: Sendable {
     /// - Parameter answers: One for each other listed member.
     func decide(_ local: LocalState, _ answers: [ListedMembers.Answer]) -> Decision {
         let fellows = answers.filter { $0.status?.cluster == local.cluster }
-        // A member of 1.1 reports no stage. It admits clients once it votes, so the cluster may have acknowledged writes.
+        // A member of 1.1 reports no stage. It admits clients once it votes, so the cluster may have acknowledged
+        // writes.
         let stages = fellows.compactMap { $0.status?.stage ?? (local.voters.contains($0.name) ? .established : nil) }
         if let furthest = stages.max(), furthest > local.stage { return .advance(to: furthest) }
         if local.stage == .provisional, let reason = reasonToGiveUp(local, answers) { return .giveUp(reason: reason) }
         let nonVoters = listed.peerURLs.keys.filter { !local.voters.contains($0) }.sorted()
-        guard nonVoters.isEmpty else { return .wait(reason: "no vote yet for \(Self.advice(about: nonVoters, answers))") }
+        guard nonVoters.isEmpty else {
+            return .wait(reason: "no vote yet for \(Self.advice(about: nonVoters, answers))")
+        }
         if local.stage == .provisional { return .advance(to: .confirmed) }
-        let undecided = answers.filter { $0.status?.cluster != local.cluster || $0.status?.stage == .provisional }.map(\.name)
+        let undecided = answers.filter { $0.status?.cluster != local.cluster || $0.status?.stage == .provisional }.map(
+            \.name)
         guard undecided.isEmpty else {
             return .wait(reason: "no confirmation yet from \(Self.advice(about: undecided, answers))")
         }
@@ -94,7 +104,9 @@ struct Founding: Sendable {
     private func reasonToGiveUp(_ local: LocalState, _ answers: [ListedMembers.Answer]) -> String? {
         let fellows = answers.filter { $0.status?.cluster == local.cluster }
         let rival = answers.first { answer in
-            guard let status = answer.status, let cluster = status.cluster, let stage = status.stage else { return false }
+            guard let status = answer.status, let cluster = status.cluster, let stage = status.stage else {
+                return false
+            }
             return cluster != local.cluster && (stage != .provisional || status.isLeader && cluster > local.cluster)
         }
         if let rival { return "\(rival.name) has another cluster, which goes on" }

@@ -1,6 +1,7 @@
 import StorageFiles
 
-/// The progress of a member in the founding of its cluster by `--auto-join`. See docs/architecture/auto-join.md#founding.
+/// The progress of a member in the founding of its cluster by `--auto-join`. See
+/// docs/architecture/auto-join.md#founding.
 ///
 /// The raw values are sent to other members.
 enum FoundingStage: String, Codable, Comparable, Sendable {

@@ -6,11 +6,13 @@ import StorageFiles
 
 /// `--initial-restore`: gives the founder of a cluster the data of a backup, an etcd snapshot or an archive.
 enum InitialRestore {
-    /// The Unix time in microseconds. The flag stays set, so earlier clusters may have started from the same source, and their
-    /// clients may still run. No archive need tell their revisions, but no cluster makes more than one in a microsecond.
+    /// The Unix time in microseconds. The flag stays set, so earlier clusters may have started from the same source,
+    /// and their clients may still run. No archive need tell their revisions, but no cluster makes more than one in a
+    /// microsecond.
     private static var clockRevision: UInt64 { UInt64(clamping: WallClock.systemTime / 1000) }
 
-    /// Replaces the open directory, which holds no member, and opens it again. After a crash it is still empty, or complete.
+    /// Replaces the open directory, which holds no member, and opens it again. After a crash it is still empty, or
+    /// complete.
     static func run(_ configuration: ServerConfiguration, in directory: DataDirectory) throws(StorageError) {
         let source = configuration.initialRestore
         let work = DataDirectory(path: directory.path + "/member.restored")
@@ -22,9 +24,12 @@ enum InitialRestore {
         try FileOperations.removeTree(work.path)
         let builder = try DirectoryBuilder(work.path)
         let files = ArchiveSource(remote: nil, scratchPrefix: builder.scratch + "/files")
-        let archived = configuration.history.archiveDirectory.flatMap { Archive($0, source: files) }.map { TimelineEnds(of: $0) }
+        let archived = configuration.history.archiveDirectory.flatMap { Archive($0, source: files) }.map {
+            TimelineEnds(of: $0)
+        }
         var member = Restore(
-            name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text), token: Restore.randomToken(),
+            name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
+            token: Restore.randomToken(),
             indexBump: TimelineEnds.bumpStep)
         member.minRevision = max(archived?.safeRevision ?? 0, clockRevision)
         member.marksCompacted = true

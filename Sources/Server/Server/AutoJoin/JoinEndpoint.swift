@@ -23,7 +23,10 @@ final class JoinEndpoint: HTTPResponder {
 
     private static let maxRequestBytes = 4096
 
-    init(_ replica: ReplicaService, listed: ListedMembers, stage: FoundingStage, client: PeerClient, next: any HTTPResponder) {
+    init(
+        _ replica: ReplicaService, listed: ListedMembers, stage: FoundingStage, client: PeerClient,
+        next: any HTTPResponder
+    ) {
         self.replica = replica
         self.listed = listed
         self.stage = stage
@@ -65,11 +68,13 @@ final class JoinEndpoint: HTTPResponder {
         let status = replica.status
         let members = replica.members
         var sender = listed.own
-        sender.peerURLs = Set(sender.peerURLs + members.filter { $0.id == status.memberID }.flatMap(\.peerURLs)).sorted()
+        sender.peerURLs = Set(sender.peerURLs + members.filter { $0.id == status.memberID }.flatMap(\.peerURLs))
+            .sorted()
         let unreachable = members.filter { $0.id != status.memberID && !replica.isConnected(to: $0.id) }
             .map { RunningCluster.Member(id: $0.id, peerURLs: $0.peerURLs) }
         return JoinStatus(
-            sender: sender, cluster: status.clusterID, isLeader: status.isLeader, stage: stage, unreachable: unreachable)
+            sender: sender, cluster: status.clusterID, isLeader: status.isLeader, stage: stage, unreachable: unreachable
+        )
     }
 
     private func obstacle(to join: JoinRequest, replacing lost: MemberRecord?) -> String? {
@@ -78,7 +83,9 @@ final class JoinEndpoint: HTTPResponder {
         guard join.token == nil || join.token == listed.own.token else {
             return "it has another --initial-cluster-token; correct that flag, or --initial-cluster"
         }
-        guard join.format >= status.format else { return "the cluster has format \(status.format): \(FormatVersion.advice)" }
+        guard join.format >= status.format else {
+            return "the cluster has format \(status.format): \(FormatVersion.advice)"
+        }
         if let namesake = replica.members.first(where: { $0.name == join.name && $0.id != lost?.id }) {
             return "a member with another peer URL has this name; choose another --name, or run: "
                 + "etclitectl member remove \(MemberIdentity.text(namesake.id))"
@@ -102,7 +109,8 @@ final class JoinEndpoint: HTTPResponder {
             isAdmitting = false
             let members = replica.members.map { RunningCluster.Member(id: $0.id, peerURLs: $0.peerURLs, name: $0.name) }
             exchange.respond(
-                encoding: JoinGrant(cluster: replica.status.clusterID, member: added.id, members: members, stage: stage))
+                encoding: JoinGrant(cluster: replica.status.clusterID, member: added.id, members: members, stage: stage)
+            )
         }
     }
 
@@ -128,7 +136,8 @@ extension ReplicaService {
         guard !unlisted.isEmpty else { return }
         let urls = unlisted.joined().joined(separator: ", ")
         Logger(label: "auto-join").warning(
-            "--initial-cluster lacks \(urls), so this member could found a second cluster if it lost its data; list all members")
+            "--initial-cluster lacks \(urls), so this member could found a second cluster if it lost its data; list all members"
+        )
     }
 
     /// Proposes this member's promotion until it is a voter. Called on the loop, once it has caught up.

@@ -44,8 +44,8 @@ struct ListedMembers: Sendable {
         return answer
     }
 
-    /// Describes the sender of `status` if it is not the listed member `name`. An address can lead anywhere: DNS lags, IP
-    /// addresses are reused, and lines are copied from another cluster.
+    /// Describes the sender of `status` if it is not the listed member `name`. An address can lead anywhere: DNS lags,
+    /// IP addresses are reused, and lines are copied from another cluster.
     func mismatch(of status: JoinStatus, askedAs name: String) -> String? {
         guard let sender = status.sender else { return nil }
         if sender.name != name { return "a member named \(sender.name)" }
@@ -56,7 +56,8 @@ struct ListedMembers: Sendable {
 
     /// Whether the lists have an address in common, however it is spelled.
     static func overlap(_ left: [String], _ right: [String]) -> Bool {
-        !Set(left.map { CanonicalHost.canonical(url: $0) }).isDisjoint(with: right.map { CanonicalHost.canonical(url: $0) })
+        !Set(left.map { CanonicalHost.canonical(url: $0) }).isDisjoint(
+            with: right.map { CanonicalHost.canonical(url: $0) })
     }
 }
 
@@ -66,12 +67,15 @@ extension ListedMembers {
         let members = (try? configuration.parseInitialCluster().members) ?? []
         let peerURLs = Dictionary(members.map { ($0.name, $0.peerURLs.map(\.text)) }) { $0 + $1 }
         let ownURLs = configuration.initialAdvertisePeerURLs.map(\.text) + peerURLs[configuration.name, default: []]
-        let own = JoinIdentity(name: configuration.name, token: configuration.clusterName, peerURLs: Set(ownURLs).sorted())
+        let own = JoinIdentity(
+            name: configuration.name, token: configuration.clusterName, peerURLs: Set(ownURLs).sorted())
         self.init(own: own, peerURLs: peerURLs)
     }
 }
 
 extension [ListedMembers.Answer] {
     /// The members without a status, each with the reason; empty if all have answered.
-    var silentMembers: String { filter { $0.status == nil }.map { "\($0.name) (\($0.failure))" }.joined(separator: ", ") }
+    var silentMembers: String {
+        filter { $0.status == nil }.map { "\($0.name) (\($0.failure))" }.joined(separator: ", ")
+    }
 }

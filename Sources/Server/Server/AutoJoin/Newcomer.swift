@@ -23,7 +23,8 @@ struct Newcomer: Sendable {
     let calls = PeerCalls()
     private let attempt = NIOLockedValueBox<UInt64?>(nil)
 
-    /// Twice the time for which the DNS of Kubernetes caches an answer. On some networks a host never reaches its own address.
+    /// Twice the time for which the DNS of Kubernetes caches an answer. On some networks a host never reaches its own
+    /// address.
     private static let maxAddressDelay = Duration.seconds(Failpoint.limit("ETCLITE_OWN_ADDRESS_SECONDS", otherwise: 60))
 
     private var name: String { listed.own.name }
@@ -59,10 +60,13 @@ struct Newcomer: Sendable {
             if echo.status != nil { listeningSince = min(listeningSince, .now) }
             switch decide(answers) {
             case .found:
-                guard let obstacle = obstacleToFounding(echo: echo, listeningSince: listeningSince) else { return found() }
+                guard let obstacle = obstacleToFounding(echo: echo, listeningSince: listeningSince) else {
+                    return found()
+                }
                 log.report(obstacle)
             case .ask(let url):
-                do { return try join(through: url, using: client) } catch let error where !(error is CancellationError) {
+                do { return try join(through: url, using: client) } catch let error where !(error is CancellationError)
+                {
                     log.report("the leader at \(url) has not admitted it: \(error)")
                 }
             case .wait(let reason): log.report(reason)
@@ -77,7 +81,8 @@ struct Newcomer: Sendable {
         let holders = answers.filter { $0.status?.cluster != nil }
         let names = holders.map(\.name).joined(separator: ", ")
         guard Set(holders.map(\.status?.cluster)).count <= 1 else {
-            return .wait(reason: "\(names) are not of one cluster; correct --initial-cluster, or stop those that do not belong")
+            return .wait(
+                reason: "\(names) are not of one cluster; correct --initial-cluster, or stop those that do not belong")
         }
         if let leader = holders.first(where: { $0.status?.isLeader == true }) { return .ask(leaderURL: leader.url) }
         let silent = answers.silentMembers
@@ -93,21 +98,26 @@ struct Newcomer: Sendable {
                     + "If you have just run `member add` for this member, start it once without --auto-join. \(advice)")
         }
         guard silent.isEmpty else {
-            return .wait(reason: "no answer from \(silent), which may have the cluster's data; start all members. \(advice)")
+            return .wait(
+                reason: "no answer from \(silent), which may have the cluster's data; start all members. \(advice)")
         }
         guard mayFound else {
             return .wait(reason: "all members are empty; restore one from a backup, or use --initial-cluster-state new")
         }
-        if let other = answers.first(where: { $0.status?.attempt != nil || $0.status?.initialCluster != status.initialCluster }) {
+        if let other = answers.first(where: {
+            $0.status?.attempt != nil || $0.status?.initialCluster != status.initialCluster
+        }) {
             return .wait(
-                reason: "\(other.name) is joining a cluster, or has another --initial-cluster; start all with the same one")
+                reason:
+                    "\(other.name) is joining a cluster, or has another --initial-cluster; start all with the same one")
         }
         let founder = listed.peerURLs.keys.min() ?? name
         guard founder == name else {
             return .wait(reason: "all members are empty, so \(founder) founds the cluster; see its log")
         }
         if restorePath.isEmpty, let other = answers.first(where: { $0.status?.restores == true }) {
-            return .wait(reason: "\(other.name) has --initial-restore, but this member founds the cluster; set that flag here")
+            return .wait(
+                reason: "\(other.name) has --initial-restore, but this member founds the cluster; set that flag here")
         }
         return .found
     }
@@ -120,13 +130,17 @@ struct Newcomer: Sendable {
     private func obstacleToFounding(echo: ListedMembers.Answer, listeningSince: ContinuousClock.Instant) -> String? {
         if echo.status?.cluster != nil { return "a member with data answers at \(echo.url); stop one of the two" }
         if let call = calls.latest, call.time.duration(to: .now) < listeningTime {
-            return "a member with data, at \(call.host), keeps calling this peer port. Add all members of its cluster to "
+            return
+                "a member with data, at \(call.host), keeps calling this peer port. Add all members of its cluster to "
                 + "--initial-cluster. If that cluster is another one, or is to be given up, stop that member"
         }
         if listeningSince > .now {
-            return "no other member could call it at \(echo.url) (\(echo.failure)); if that lasts, check --initial-cluster"
+            return
+                "no other member could call it at \(echo.url) (\(echo.failure)); if that lasts, check --initial-cluster"
         }
-        if listeningSince.duration(to: .now) < listeningTime { return "it listens for calls from members that are not listed" }
+        if listeningSince.duration(to: .now) < listeningTime {
+            return "it listens for calls from members that are not listed"
+        }
         guard restorePath.isEmpty || FileOperations.exists(restorePath) else {
             return "\(restorePath) does not exist yet; copy the backup beside it, and then rename it"
         }
@@ -134,9 +148,11 @@ struct Newcomer: Sendable {
     }
 
     private func found() -> BootstrapCluster {
-        Logger(label: "auto-join").notice("all members of --initial-cluster are empty, so this one founds a new cluster")
+        Logger(label: "auto-join").notice(
+            "all members of --initial-cluster are empty, so this one founds a new cluster")
         let own = BootstrapCluster.Member(id: .random(in: 1 ... .max), name: name, peerURLs: peerURLs)
-        return BootstrapCluster(clusterID: .random(in: 1 ... .max), localID: own.id, members: [own], stage: .provisional)
+        return BootstrapCluster(
+            clusterID: .random(in: 1 ... .max), localID: own.id, members: [own], stage: .provisional)
     }
 
     private func join(through url: String, using client: PeerClient) throws -> BootstrapCluster {
@@ -148,7 +164,8 @@ struct Newcomer: Sendable {
         do {
             let grant = try client.wait { try await client.requestAdmission(request, at: url) }
             let members = grant.members.sorted { $0.id < $1.id }.map {
-                BootstrapCluster.Member(id: $0.id, name: $0.id == grant.member ? name : $0.name ?? "", peerURLs: $0.peerURLs)
+                BootstrapCluster.Member(
+                    id: $0.id, name: $0.id == grant.member ? name : $0.name ?? "", peerURLs: $0.peerURLs)
             }
             return BootstrapCluster(
                 clusterID: grant.cluster, localID: grant.member, members: members, isJoining: true,

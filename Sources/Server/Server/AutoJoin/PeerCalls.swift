@@ -3,8 +3,8 @@ import NIOConcurrencyHelpers
 import NIOCore
 import PeerTransport
 
-/// The Raft connections that reach the peer port of an empty member. Only a member with data opens one, so each shows that a
-/// cluster counts on this address. See docs/architecture/auto-join.md#a-list-that-is-too-short.
+/// The Raft connections that reach the peer port of an empty member. Only a member with data opens one, so each shows
+/// that a cluster counts on this address. See docs/architecture/auto-join.md#a-list-that-is-too-short.
 struct PeerCalls: Sendable {
     struct Call: Sendable {
         let time: ContinuousClock.Instant

@@ -1,4 +1,5 @@
-/// The part of `--auto-join` in a member that its cluster has removed. See docs/architecture/auto-join.md#a-volume-that-returns.
+/// The part of `--auto-join` in a member that its cluster has removed. See
+/// docs/architecture/auto-join.md#a-volume-that-returns.
 struct RemovedMember: Sendable {
     enum Decision: Equatable {
         /// An empty process has taken this member's place, and is gone again.
@@ -26,9 +27,13 @@ struct RemovedMember: Sendable {
         let fellows = answers.compactMap(\.status).filter { $0.cluster == cluster }
         // A member that has not applied the removal yet still lists this one.
         let listsSuccessor = { (status: JoinStatus) in
-            (status.unreachable ?? []).contains { $0.id != id && ListedMembers.overlap($0.peerURLs, listed.own.peerURLs) }
+            (status.unreachable ?? []).contains {
+                $0.id != id && ListedMembers.overlap($0.peerURLs, listed.own.peerURLs)
+            }
         }
-        if let leader = fellows.first(where: \.isLeader) { return listsSuccessor(leader) ? .replaceSuccessor : .stayOut }
+        if let leader = fellows.first(where: \.isLeader) {
+            return listsSuccessor(leader) ? .replaceSuccessor : .stayOut
+        }
         // A follower may not know yet that the operator has removed the successor too.
         return fellows.contains(where: listsSuccessor) ? .wait : .stayOut
     }

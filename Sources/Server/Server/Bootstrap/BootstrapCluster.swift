@@ -36,7 +36,8 @@ extension ServerConfiguration {
     func verify(_ cluster: InitialCluster, _ hostEnvironment: HostEnvironment) throws(StartupError) {
         do {
             try cluster.verify(
-                name: name, advertised: initialClusterState == .new || joinsAutomatically ? initialAdvertisePeerURLs : nil,
+                name: name,
+                advertised: initialClusterState == .new || joinsAutomatically ? initialAdvertisePeerURLs : nil,
                 resolve: hostEnvironment.resolve)
         } catch {
             throw .fatal(error.text)
@@ -50,7 +51,8 @@ extension ServerConfiguration {
             throw .fatal("discovery URL should not be set when joining existing initial cluster")
         }
         guard discovery.v3 == nil || initialClusterState == .new else {
-            throw .fatal("--discovery-token only bootstraps a new cluster; to join an existing one, use --initial-cluster")
+            throw .fatal(
+                "--discovery-token only bootstraps a new cluster; to join an existing one, use --initial-cluster")
         }
         // With DNS discovery, the members are not known until the SRV lookup.
         guard discovery.domain.isEmpty else { return }
@@ -62,7 +64,8 @@ extension ServerConfiguration {
             throw .fatal("--initial-restore needs --auto-join, and no --wal-dir; otherwise, use etcliteutl restore")
         }
         guard !joinsAutomatically || discovery.token == nil && discovery.domain.isEmpty && joinPeers.isEmpty else {
-            throw .fatal("--auto-join must know all members; name them in --initial-cluster, without discovery or -peers")
+            throw .fatal(
+                "--auto-join must know all members; name them in --initial-cluster, without discovery or -peers")
         }
     }
 

@@ -6,11 +6,12 @@ import ReplicaRuntime
 
 /// Checks with a quorum of the initial members that this member may bootstrap, before it creates a Raft log.
 ///
-/// A former member that lost its data directory looks like a new one, but must not vote again under its old ID. The other members
-/// recognise it by its published client URLs. So an initial member waits until enough others have responded to form a majority
-/// with it. Without them there could be no leader anyway.
+/// A former member that lost its data directory looks like a new one, but must not vote again under its old ID. The
+/// other members recognise it by its published client URLs. So an initial member waits until enough others have
+/// responded to form a majority with it. Without them there could be no leader anyway.
 ///
-/// A member that cannot be dialed cannot respond. So each also tells the others that it waits, which is all that it would respond.
+/// A member that cannot be dialed cannot respond. So each also tells the others that it waits, which is all that it
+/// would respond.
 struct BootstrapQuorum: Sendable {
     let bootstrap: BootstrapCluster
     let client: PeerClient
@@ -63,7 +64,9 @@ struct BootstrapQuorum: Sendable {
         }
     }
 
-    private func classify(_ latest: [UInt64: Answer]) -> (responses: [(url: String, cluster: RunningCluster)], silent: [String]) {
+    private func classify(_ latest: [UInt64: Answer]) -> (
+        responses: [(url: String, cluster: RunningCluster)], silent: [String]
+    ) {
         let waiting = waiting.withLockedValue { $0 }
         var responses: [(url: String, cluster: RunningCluster)] = []
         var silent: [String] = []
@@ -75,7 +78,8 @@ struct BootstrapQuorum: Sendable {
             } else if case .failed(let errors, _)? = latest[member.id] {
                 silent.append("\(member.name) (\(errors))")
             } else {
-                silent.append("\(member.name) (\(member.peerURLs.joined(separator: ",")): the first request is under way)")
+                silent.append(
+                    "\(member.name) (\(member.peerURLs.joined(separator: ",")): the first request is under way)")
             }
         }
         return (responses, silent)
@@ -164,12 +168,15 @@ struct BootstrapQuorum: Sendable {
         "/etclite/bootstrap/\(MemberIdentity.text(bootstrap.clusterID))/\(MemberIdentity.text(member))"
     }
 
-    /// The handler of the peer port during the wait. It lists the initial members without client URLs, and records which of them
-    /// wait too.
+    /// The handler of the peer port during the wait. It lists the initial members without client URLs, and records
+    /// which of them wait too.
     func makeHandler(_ configuration: ClientAPIConfiguration) -> PortHandler {
-        let members = bootstrap.members.map { MemberRecord(id: $0.id, name: $0.name, peerURLs: $0.peerURLs, clientURLs: []) }
+        let members = bootstrap.members.map {
+            MemberRecord(id: $0.id, name: $0.name, peerURLs: $0.peerURLs, clientURLs: [])
+        }
         let next = PeerHandler(configuration: configuration) {
-            PeerPortInfo(clusterID: bootstrap.clusterID, clusterVersion: "", members: members, now: WallClock.systemTime)
+            PeerPortInfo(
+                clusterID: bootstrap.clusterID, clusterVersion: "", members: members, now: WallClock.systemTime)
         }
         return PortHandler { request, exchange in
             guard let member = others.first(where: { waitingPath(of: $0.id) == request.target }) else {

@@ -52,12 +52,15 @@ extension ServerConfiguration {
 
     private var token: String { discovery.token ?? "" }
 
-    private func line(_ level: Logger.Level, _ text: String) -> StartupLogEvent { StartupLogEvent(level, "etcdmain", text) }
+    private func line(_ level: Logger.Level, _ text: String) -> StartupLogEvent {
+        StartupLogEvent(level, "etcdmain", text)
+    }
 
     /// etcd's log lines for a failed discovery.
     func logEvents(of failure: DiscoveryError) -> [StartupLogEvent] {
         switch failure {
-        case .rejected(let reason) where discovery.v3 != nil: [line(.error, "failed to join discovery cluster: \(reason)")]
+        case .rejected(let reason) where discovery.v3 != nil:
+            [line(.error, "failed to join discovery cluster: \(reason)")]
         case .sizeKeyNotFound where discovery.v3 != nil, .sizeKeyIsBad where discovery.v3 != nil:
             [
                 line(
@@ -71,8 +74,11 @@ extension ServerConfiguration {
         case .duplicateName:
             [
                 line(.error, "member with duplicated name has registered with discovery service token(\(token))."),
-                line(.error, "please check\(discovery.v3 == nil ? " (cURL)" : "") the discovery token for more information."),
-                line(.error, "please do not reuse the discovery token and generate a new one to bootstrap the cluster."),
+                line(
+                    .error,
+                    "please check\(discovery.v3 == nil ? " (cURL)" : "") the discovery token for more information."),
+                line(
+                    .error, "please do not reuse the discovery token and generate a new one to bootstrap the cluster."),
             ]
         case .clusterIsFull, .sizeKeyNotFound, .sizeKeyIsBad, .badEndpoint, .invalidURL, .rejected:
             [
@@ -85,8 +91,11 @@ extension ServerConfiguration {
 
     var alreadyRegisteredEvents: [StartupLogEvent] {
         [
-            line(.error, "member \(GoFormat.quoted(name)) has previously registered with discovery service token (\(token))."),
-            line(.error, "But etcd could not find valid cluster configuration in the given data dir (\(dataDirectory))."),
+            line(
+                .error,
+                "member \(GoFormat.quoted(name)) has previously registered with discovery service token (\(token))."),
+            line(
+                .error, "But etcd could not find valid cluster configuration in the given data dir (\(dataDirectory))."),
             line(.info, "Please check the given data dir path if the previous bootstrap succeeded"),
             line(.info, "or use a new discovery token if the previous bootstrap failed."),
         ]

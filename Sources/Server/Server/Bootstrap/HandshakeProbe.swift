@@ -8,8 +8,8 @@ import PeerTransport
 import Raft
 import Recovery
 
-/// Tries the peer handshake with the other members of an import, in both directions. It is the real transport, which ends each
-/// connection once the peer has identified itself. Used on the main thread.
+/// Tries the peer handshake with the other members of an import, in both directions. It is the real transport, which
+/// ends each connection once the peer has identified itself. Used on the main thread.
 final class HandshakeProbe {
     struct Findings {
         /// The members with which a handshake was exchanged, in either direction.
@@ -35,7 +35,8 @@ final class HandshakeProbe {
                 // These come from the right member. The replica acts on them.
                 if [.busy, .senderRemoved, .senderTooOld].contains(rejection.reason) { return record(reached: member) }
                 url = ""
-            case .unreachable(_, let text, _), .unusableURL(_, let text, _), .answeredWithHTTP(_, let text, _): url = text
+            case .unreachable(_, let text, _), .unusableURL(_, let text, _), .answeredWithHTTP(_, let text, _):
+                url = text
             default: return
             }
             failures[event.member.value, default: [:]][url] = event
@@ -61,7 +62,8 @@ final class HandshakeProbe {
                 }, received: { _, _ in }, event: { _ in }, log: { event in state.withLockedValue { $0.record(event) } },
                 snapshotOffered: { _, _ in reason }, snapshotReceived: { _, _, _, reply in reply(reason) })
             let links = PeerLinks(
-                loop: client.loop, identity: identity, transferDirectory: nil, limits: limits, tls: client.tls, handlers: handlers
+                loop: client.loop, identity: identity, transferDirectory: nil, limits: limits, tls: client.tls,
+                handlers: handlers
             )
             listen(links.secondaryProtocol)
             return NIOLoopBound(links, eventLoop: client.loop)
@@ -70,7 +72,8 @@ final class HandshakeProbe {
 
     var findings: Findings { state.withLockedValue { $0 } }
 
-    /// Keeps dialing these members, until the next call. The URLs of a member that is listed several times are combined.
+    /// Keeps dialing these members, until the next call. The URLs of a member that is listed several times are
+    /// combined.
     func dial(_ peers: [ImportVote.Peer]) {
         let urls = Dictionary(grouping: peers, by: \.id).mapValues { Set($0.flatMap(\.peerURLs)).sorted() }
         links.eventLoop.execute { [links] in links.value.setPeers(urls.map { (MemberID($0.key), urls: $0.value) }) }

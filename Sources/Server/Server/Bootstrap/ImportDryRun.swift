@@ -6,14 +6,16 @@ import Recovery
 import StorageFiles
 import TLS
 
-/// `--import-etcd-dry-run`: reports what `--import-etcd` would do on this member. It binds no port, and writes only in `TMPDIR`.
+/// `--import-etcd-dry-run`: reports what `--import-etcd` would do on this member. It binds no port, and writes only in
+/// `TMPDIR`.
 struct ImportDryRun {
     private let configuration: ServerConfiguration
     private var isRejected = false
     /// Nil if the certificates are invalid.
     private var peerTLS: TLSPolicy?
 
-    /// Prints the report, and returns the exit status: 0 if nothing rejects the import, 1 if something does, 3 if that is unknown.
+    /// Prints the report, and returns the exit status: 0 if nothing rejects the import, 1 if something does, 3 if that
+    /// is unknown.
     static func run(_ configuration: ServerConfiguration, notices: [StartupLogEvent]) -> Int32 {
         var run = ImportDryRun(configuration: configuration)
         for notice in notices where notice.level >= .warning { run.report("warning", notice.text) }
@@ -57,12 +59,17 @@ struct ImportDryRun {
     private mutating func checkDirectory() throws {
         let directory = DataDirectory(path: configuration.dataDirectory)
         guard directory.holdsEtcdFiles else {
-            if directory.isInitialised { return reject("\(directory.path) already has etclite's data; give etcd's --data-dir") }
-            return reject("\(directory.path) holds no files of etcd, so a new member would start empty; check --data-dir")
+            if directory.isInitialised {
+                return reject("\(directory.path) already has etclite's data; give etcd's --data-dir")
+            }
+            return reject(
+                "\(directory.path) holds no files of etcd, so a new member would start empty; check --data-dir")
         }
         var status = stat()
         if stat(directory.member, &status) == 0, status.st_uid != geteuid() {
-            report("warning", "etcd's files belong to user \(status.st_uid); to check its permissions, run this as that user")
+            report(
+                "warning",
+                "etcd's files belong to user \(status.st_uid); to check its permissions, run this as that user")
         }
         let site = ImportSite(directory, walDirectory: configuration.walDirectory)
         for problem in site.problems { reject("\(problem)") }
@@ -81,13 +88,14 @@ struct ImportDryRun {
         }
     }
 
-    /// Sends the peer handshake to every member, including this one. A member that is down or cannot be dialed does not reject the
-    /// import, and neither does an HTTP proxy in front of only one of two members.
+    /// Sends the peer handshake to every member, including this one. A member that is down or cannot be dialed does not
+    /// reject the import, and neither does an HTTP proxy in front of only one of two members.
     private mutating func checkPeers(_ vote: ImportVote) throws {
         guard vote.memberIDs.count > 1, !configuration.forceNewCluster, let peerTLS else { return }
         let client = PeerClient(
             loop: MultiThreadedEventLoopGroup.singleton.next(), tls: peerTLS,
-            localAddress: configuration.peerLimits.localAddress, electionMilliseconds: configuration.electionMilliseconds)
+            localAddress: configuration.peerLimits.localAddress,
+            electionMilliseconds: configuration.electionMilliseconds)
         // The transport does not dial its own ID.
         let stranger = ImportVote(cluster: vote.cluster, member: ~vote.member, log: vote.log, memberIDs: [])
         let probe = try HandshakeProbe(as: stranger, client: client) { _ in }
@@ -95,7 +103,8 @@ struct ImportDryRun {
         let peers = vote.log.peers.filter { vote.memberIDs.contains($0.id) }
         probe.dial(peers)
         func isPending(_ peer: ImportVote.Peer) -> Bool {
-            !probe.findings.reached.contains(peer.id) && probe.findings.failures(of: peer.id).count < peer.peerURLs.count
+            !probe.findings.reached.contains(peer.id)
+                && probe.findings.failures(of: peer.id).count < peer.peerURLs.count
         }
         let deadline = ContinuousClock.now + .seconds(4 * configuration.peerLimits.handshakeTimeoutSeconds)
         while peers.contains(where: isPending), ContinuousClock.now < deadline { usleep(10_000) }
@@ -113,19 +122,22 @@ struct ImportDryRun {
             } else if mayBeEtcd.isEmpty {
                 let reason = failures.first?.text ?? "\(name) does not respond"
                 report(
-                    "warning", "\(reason). The import needs a majority whose members can dial each other; check that there is one"
+                    "warning",
+                    "\(reason). The import needs a majority whose members can dial each other; check that there is one"
                 )
             } else {
                 proxied.insert(peer.id)
                 report(
-                    "warning", "an HTTP proxy answers for \(name), and will not pass etclite's peer protocol; make it forward TCP"
+                    "warning",
+                    "an HTTP proxy answers for \(name), and will not pass etclite's peer protocol; make it forward TCP"
                 )
             }
         }
         let usable = vote.memberIDs.filter { $0 == vote.member || !proxied.contains($0) }
         if proxied.contains(vote.member), !ImportComparison(vote, others: []).isMajority(usable) {
             reject(
-                "HTTP proxies separate this member from a majority; make them forward TCP, or give the members direct peer URLs")
+                "HTTP proxies separate this member from a majority; make them forward TCP, or give the members direct peer URLs"
+            )
         }
     }
 

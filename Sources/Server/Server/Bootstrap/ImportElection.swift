@@ -11,8 +11,8 @@ import Recovery
 import ReplicaCore
 import StorageFiles
 
-/// Runs an unfinished `--import-etcd`: exchanges votes with the other members until the source is known, and then creates this
-/// member's databases. Runs on the main thread.
+/// Runs an unfinished `--import-etcd`: exchanges votes with the other members until the source is known, and then
+/// creates this member's databases. Runs on the main thread.
 ///
 /// See docs/architecture/import.md.
 struct ImportElection {
@@ -29,7 +29,8 @@ struct ImportElection {
     private let log = Logger(label: "import")
     private var isForced: Bool { configuration.forceNewCluster }
 
-    /// Compares this member's data with that of the others, and sets etcd's files aside once nothing stands against the import.
+    /// Compares this member's data with that of the others, and sets etcd's files aside once nothing stands against the
+    /// import.
     func takeOver() throws {
         if files.vote.isBinding { return }
         defer { files.abandon() }
@@ -75,10 +76,12 @@ struct ImportElection {
                         ?? "waiting for a majority of members with equal data and no CORRUPT alarm; if this lasts, see their logs"
                 )
             case .suspect:
-                let reason = comparison.isMarked(vote.member) ? "is marked CORRUPT by etcd" : "differs from that of the majority"
+                let reason =
+                    comparison.isMarked(vote.member) ? "is marked CORRUPT by etcd" : "differs from that of the majority"
                 try poll.pause(
                     "this member's data \(reason), and is not imported; it receives that of the others once a majority has "
-                        + "imported without it. If there is none, start etcd again, and repair the cluster there", level: .warning
+                        + "imported without it. If there is none, start etcd again, and repair the cluster there",
+                    level: .warning
                 )
             case .disputed(let one, let other):
                 isDisputed = true
@@ -101,7 +104,9 @@ struct ImportElection {
     }
 
     /// The reason for which the network could keep this member from serving after the import; nil if there is none.
-    private func networkObstacle(_ findings: HandshakeProbe.Findings, _ comparison: ImportComparison, _ others: [ImportVote])
+    private func networkObstacle(
+        _ findings: HandshakeProbe.Findings, _ comparison: ImportComparison, _ others: [ImportVote]
+    )
         -> (text: String, level: Logger.Level)?
     {
         let own = files.vote.member
@@ -139,7 +144,8 @@ struct ImportElection {
         if isForced, files.vote.source != nil, files.lacksState {
             throw StartupError.fatal(
                 "--force-new-cluster would start an empty cluster, because this member has not received the imported data yet. "
-                    + "Start without it. If the member with the data is lost: \(files.wayBack), and import again without it")
+                    + "Start without it. If the member with the data is lost: \(files.wayBack), and import again without it"
+            )
         }
         if files.isFinished { return [] }
         let own = files.vote
@@ -159,7 +165,8 @@ struct ImportElection {
             for notice in try files.finish(from: source, clusterVersion: version) { log.warning("\(notice)") }
         } catch {
             if case .diskFull = error { throw error }
-            throw StartupError.fatal("cannot convert etcd's data: \(error). If that cannot be fixed here: \(files.wayBack)")
+            throw StartupError.fatal(
+                "cannot convert etcd's data: \(error). If that cannot be fixed here: \(files.wayBack)")
         }
         if source.member == own.member { return [] }
         return source.members.map { Member(id: MemberID($0.id), name: $0.name, peerURLs: $0.peerURLs) }
@@ -227,22 +234,26 @@ struct ImportElection {
         guard members.contains(where: { $0.id == own.member && $0.isPublished }) else { return }
         throw StartupError.fatal(
             NextStep.removeMember(id.description).appended(
-                to: "member \(id) was imported before and has run since, so this copy of etcd's data is outdated. Start it on "
+                to:
+                    "member \(id) was imported before and has run since, so this copy of etcd's data is outdated. Start it on "
                     + "its imported data directory, or replace it with a new member"))
     }
 
     /// Describes the wait for members that do not respond; nil if all do.
     private func silence(of vote: ImportVote, _ others: [ImportVote], _ errors: [String: String]) -> String? {
-        let silent = vote.log.peers.filter { peer in peer.id != vote.member && !others.contains { $0.member == peer.id } }
+        let silent = vote.log.peers.filter { peer in peer.id != vote.member && !others.contains { $0.member == peer.id }
+        }
         guard !silent.isEmpty else { return nil }
         if silent.contains(where: { $0.id == vote.candidate }) {
-            return "waiting for \(Self.name(vote.candidate, silent)), which has this member's vote and no longer responds. Start "
+            return
+                "waiting for \(Self.name(vote.candidate, silent)), which has this member's vote and no longer responds. Start "
                 + "it again. If it is lost: \(files.wayBack), and import again without it"
         }
         let names = silent.map { peer in
             ([Self.name(peer.id, silent)] + peer.peerURLs.compactMap { errors[$0] }).joined(separator: ": ")
         }.joined(separator: ", ")
-        return "waiting for a majority of the members to begin the import; no response from \(names). Stop etcd there, and start "
+        return
+            "waiting for a majority of the members to begin the import; no response from \(names). Stop etcd there, and start "
             + "etclite with --import-etcd; if that is done, check the peer URLs and the firewall. "
             + "If a majority is lost for good, start one member with --force-new-cluster as well"
     }
@@ -301,7 +312,8 @@ extension ServerConfiguration {
     var stricterCertificateRules: String? {
         let tls = TLSOptions.clients(settings)
         guard tls.requiresCertificate || tls.trustedCAFile != nil else { return nil }
-        return "a client's certificate is rejected if its key usage lacks digitalSignature, or if it has policy constraints; "
+        return
+            "a client's certificate is rejected if its key usage lacks digitalSignature, or if it has policy constraints; "
             + "issue such certificates again"
     }
 
@@ -330,8 +342,9 @@ extension PeerClient {
     }
 
     /// One vote of each other member of the same cluster that responds, and the error of each URL that does not.
-    fileprivate func votes(at urls: Set<String>, besides own: ImportVote) async -> (votes: [ImportVote], errors: [String: String])
-    {
+    fileprivate func votes(at urls: Set<String>, besides own: ImportVote) async -> (
+        votes: [ImportVote], errors: [String: String]
+    ) {
         let errors = NIOLockedValueBox([String: String]())
         let all = await Self.responses(of: urls) { url -> ImportVote? in
             do {
@@ -342,21 +355,25 @@ extension PeerClient {
             }
         }
         var seen = Set([own.member])
-        return (all.filter { $0.cluster == own.cluster && seen.insert($0.member).inserted }, errors.withLockedValue { $0 })
+        return (
+            all.filter { $0.cluster == own.cluster && seen.insert($0.member).inserted }, errors.withLockedValue { $0 }
+        )
     }
 }
 
 extension ImportVote {
     fileprivate static let path = "/etcd-import"
 
-    /// Serves an imported member's vote on the peer port, to anybody who may read the member list there. It does so for good,
-    /// because another member may be imported much later.
+    /// Serves an imported member's vote on the peer port, to anybody who may read the member list there. It does so for
+    /// good, because another member may be imported much later.
     ///
     /// - Parameter next: Serves all other requests.
     func makeHandler(next: any HTTPResponder, onRead: @escaping () -> Void = {}) -> any HTTPResponder {
         let body = ByteBuffer(bytes: (try? JSONEncoder().encode(self)) ?? Data())
         return PortHandler { request, exchange in
-            guard request.verb == .get, request.target == Self.path else { return next.respond(to: request, on: exchange) }
+            guard request.verb == .get, request.target == Self.path else {
+                return next.respond(to: request, on: exchange)
+            }
             onRead()
             exchange.respond(.ok, .json, body: body)
         }

@@ -1,7 +1,7 @@
 import Crypto
 
-/// Derives member and cluster IDs from peer URLs, as etcd does. The same flags give the same IDs, so existing documentation and
-/// scripts stay valid.
+/// Derives member and cluster IDs from peer URLs, as etcd does. The same flags give the same IDs, so existing
+/// documentation and scripts stay valid.
 package enum MemberIdentity {
     /// - Parameters:
     ///   - peerURLs: As given, with host names unresolved, in any order.

@@ -5,8 +5,8 @@ import Members
 
 /// Joins a cluster through `-peers`, as in etcd 0.4.6: the new member asks the listed peers to add it, and then starts.
 ///
-/// Unlike 0.4.6, it never takes over the ID of a member with the same name. A process with an empty data directory is a new
-/// member, and the old one must be removed first.
+/// Unlike 0.4.6, it never takes over the ID of a member with the same name. A process with an empty data directory is a
+/// new member, and the old one must be removed first.
 struct PeersJoin: Sendable {
     let name: String
     /// This member's peer URLs.
@@ -18,8 +18,8 @@ struct PeersJoin: Sendable {
 
     /// The number of rounds without any response after which joining fails.
     static let maxSilentRounds = 3
-    /// The number of rejected rounds after which joining fails. The strict reconfiguration check rejects while another member is
-    /// joining.
+    /// The number of rejected rounds after which joining fails. The strict reconfiguration check rejects while another
+    /// member is joining.
     static let maxRejectedRounds = 120
 
     enum JoinResult: Equatable, Sendable {
@@ -40,7 +40,8 @@ struct PeersJoin: Sendable {
             case .noResponse:
                 silent += 1
                 guard silent < Self.maxSilentRounds else {
-                    throw StartupError.fatal("fail joining the cluster via given peers after \(Self.maxSilentRounds) retries")
+                    throw StartupError.fatal(
+                        "fail joining the cluster via given peers after \(Self.maxSilentRounds) retries")
                 }
                 try client.pause(milliseconds: 2500)
             case .rejected(let reason):
@@ -136,7 +137,8 @@ struct PeersJoin: Sendable {
         let headers: HTTPClientHeaders = ["Content-Type": "application/json"]
         let response = try await client.send(
             HTTPClientRequest(
-                method: "POST", url: HTTPURL(parsing: clientURL).with(target: "/v2/members"), headers: headers, body: Array(body),
+                method: "POST", url: HTTPURL(parsing: clientURL).with(target: "/v2/members"), headers: headers,
+                body: Array(body),
                 deadlines: PeerClient.deadlines(7 + client.timeoutSeconds)))
         if response.status == 201 { return "" }
         struct MemberAddErrorBody: Decodable { let message: String }

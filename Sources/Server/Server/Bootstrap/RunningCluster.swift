@@ -37,10 +37,12 @@ struct RunningCluster: Equatable, Sendable {
     var text: String {
         let list = members.map { member in
             let urls = (member.clientURLs ?? []).joined(separator: " ")
-            return "&{ID:\(MemberIdentity.text(member.id)) RaftAttributes:{PeerURLs:[\(member.peerURLs.joined(separator: " "))]"
+            return
+                "&{ID:\(MemberIdentity.text(member.id)) RaftAttributes:{PeerURLs:[\(member.peerURLs.joined(separator: " "))]"
                 + " IsLearner:false} Attributes:{Name:\(member.name ?? "") ClientURLs:[\(urls)]}}"
         }
-        return "{ClusterID:\(MemberIdentity.text(clusterID)) Members:[\(list.joined(separator: " "))] RemovedMemberIDs:[]}"
+        return
+            "{ClusterID:\(MemberIdentity.text(clusterID)) Members:[\(list.joined(separator: " "))] RemovedMemberIDs:[]}"
     }
 }
 
@@ -60,14 +62,15 @@ struct PeerClient: Sendable {
         let description: String
     }
 
-    /// The least time that a request to another member is given. With TLS it takes up to four round trips, and an election timeout
-    /// is at least five; the rest is for name lookups and a lost packet.
+    /// The least time that a request to another member is given. With TLS it takes up to four round trips, and an
+    /// election timeout is at least five; the rest is for name lookups and a lost packet.
     var timeoutSeconds: Int { 1 + (2 * max(electionMilliseconds, 1000) + 999) / 1000 }
 
     /// - Parameter url: A peer URL.
     func cluster(at url: String, seconds: Int = 0) async throws -> RunningCluster {
         let response = try await get("/members", at: url, seconds)
-        guard response.status == 200, let id = response.headers["X-Etcd-Cluster-Id"].flatMap({ UInt64($0, radix: 16) }) else {
+        guard response.status == 200, let id = response.headers["X-Etcd-Cluster-Id"].flatMap({ UInt64($0, radix: 16) })
+        else {
             throw ResponseError(description: "status \(response.status)")
         }
         let members = try CheckedJSON.decode([RunningCluster.Member].self, from: response.body)
@@ -77,7 +80,9 @@ struct PeerClient: Sendable {
 
     /// Nil if the request fails. The handshake then finds a format that is too new.
     func format(at url: String, seconds: Int = 0) async -> Int? {
-        guard let response = try? await get(PeerHandler.formatPath, at: url, seconds), response.status == 200 else { return nil }
+        guard let response = try? await get(PeerHandler.formatPath, at: url, seconds), response.status == 200 else {
+            return nil
+        }
         return Int(String(decoding: response.body, as: UTF8.self))
     }
 

@@ -41,14 +41,16 @@ struct SRVCluster {
             }
             if let match, match.url.scheme != target.scheme {
                 throw Self.failure(
-                    "bootstrap at \(url) from DNS for \(target.service) has scheme mismatch with expected peer \(match.url.text)")
+                    "bootstrap at \(url) from DNS for \(target.service) has scheme mismatch with expected peer \(match.url.text)"
+                )
             }
             items.append("\(match == nil ? String(placeholders) : name)=\(url)")
             if match == nil { placeholders += 1 }
             notices.log(.notice, "got bootstrap from DNS for \(target.service) at \(items.last ?? "")", label: "embed")
         }
         guard !items.isEmpty else {
-            throw Self.failure("no target of the SRV records of \(targets.map(\.service).first ?? "") resolves to an address")
+            throw Self.failure(
+                "no target of the SRV records of \(targets.map(\.service).first ?? "") resolves to an address")
         }
         text = items.joined(separator: ",")
         self.notices = notices

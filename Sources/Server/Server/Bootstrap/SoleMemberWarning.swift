@@ -2,8 +2,8 @@ import Logging
 import ReplicaRuntime
 
 extension ReplicaService {
-    /// Warns if `--initial-cluster` lists several members although this one is alone. The flag is ignored once a member has
-    /// data, so hosts that were each restored without it would all look healthy.
+    /// Warns if `--initial-cluster` lists several members although this one is alone. The flag is ignored once a member
+    /// has data, so hosts that were each restored without it would all look healthy.
     ///
     /// With `--auto-join`, a member that is alone for now is ordinary: the listed ones join it.
     func warnIfAlone(_ configuration: ServerConfiguration) {

@@ -10,7 +10,9 @@ struct ArgumentReader {
     /// - Parameter arguments: The command line without the program name.
     /// - Throws: `.usage` for a syntax error, `.verification` for a positional argument.
     init(_ arguments: [String]) throws(StartupError) {
-        if arguments.first == "grpc-proxy" { throw .verification("'grpc-proxy' is not supported by this version of etclite") }
+        if arguments.first == "grpc-proxy" {
+            throw .verification("'grpc-proxy' is not supported by this version of etclite")
+        }
         var scanner = FlagScanner(arguments)
         do throws(FlagError) { try readFlags(from: &scanner) } catch { throw .usage(error.text) }
         if !isHelpRequested, let word = scanner.rest.first {
@@ -44,7 +46,8 @@ struct ArgumentReader {
             notices.log(.warning, "[deprecated] use -\(option.name), not -\(name)", label: "pkg/flags")
         }
         // Repeated feature gates add up. Any other repeated flag replaces the earlier one.
-        let earlier = option.kind == .featureGates && settings.isGiven(option.name) ? settings.text(option.name) + "," : ""
+        let earlier =
+            option.kind == .featureGates && settings.isGiven(option.name) ? settings.text(option.name) + "," : ""
         settings.set(option.name, to: earlier + value, from: .flag)
     }
 

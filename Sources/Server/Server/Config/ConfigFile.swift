@@ -20,7 +20,8 @@ struct ConfigFile {
     private static func securityKeys(prefix: String, allowed: String) -> [String: String] {
         var keys = ["allowed-cn": allowed + "cn", "allowed-hostname": allowed + "hostname"]
         for key in [
-            "cert-file", "key-file", "client-cert-file", "client-key-file", "client-cert-auth", "trusted-ca-file", "ca-file",
+            "cert-file", "key-file", "client-cert-file", "client-key-file", "client-cert-auth", "trusted-ca-file",
+            "ca-file",
             "auto-tls",
         ] {
             keys[key] = prefix + key
@@ -31,7 +32,8 @@ struct ConfigFile {
     /// Adds the file's values to `settings`.
     ///
     /// - Parameter text: The contents of the file.
-    /// - Throws: `.verification` for invalid YAML or a wrong type, `.plain` for invalid URLs, both with etcd's messages.
+    /// - Throws: `.verification` for invalid YAML or a wrong type, `.plain` for invalid URLs, both with etcd's
+    ///   messages.
     mutating func merge(_ text: String) throws(StartupError) {
         let documents = try YAMLNode.parse(text)
         guard let root = documents.first else { return }
@@ -56,7 +58,8 @@ struct ConfigFile {
         let last = Dictionary(zip(pairs.map(\.name), 0...), uniquingKeysWith: { _, later in later })
         let numbered = pairs.enumerated()
         return (
-            numbered.filter { last[$1.name] == $0 }.map(\.element), numbered.filter { last[$1.name] != $0 }.map(\.element)
+            numbered.filter { last[$1.name] == $0 }.map(\.element),
+            numbered.filter { last[$1.name] != $0 }.map(\.element)
         )
     }
 
@@ -69,11 +72,14 @@ struct ConfigFile {
             if looksLikeSecuritySetting(pair.name) { throw error }
         }
         for option in requested.settings.nonDefaultOptions
-        where TLSOptions.securityOptions.contains(option.name) && !option.differsFromDefault(value: settings.text(option.name)) {
+        where TLSOptions.securityOptions.contains(option.name)
+            && !option.differsFromDefault(value: settings.text(option.name))
+        {
             throw .verification(
                 "\(option.name) in the config file would be ignored, because \(reason). Set it once, or remove it")
         }
-        notices.log(.warning, "a value of \(GoFormat.quoted(pair.name)) in the config file is ignored, because \(reason)")
+        notices.log(
+            .warning, "a value of \(GoFormat.quoted(pair.name)) in the config file is ignored, because \(reason)")
     }
 
     private mutating func merge(_ pairs: [YAMLNode.Pair]) throws(StartupError) {
@@ -92,7 +98,8 @@ struct ConfigFile {
         }
     }
 
-    private mutating func mergeBlock(_ node: YAMLNode, named block: String, keys: [String: String]) throws(StartupError) {
+    private mutating func mergeBlock(_ node: YAMLNode, named block: String, keys: [String: String]) throws(StartupError)
+    {
         if node.isNull { return }
         guard let mapping = node.mapping else {
             throw wrongType(node, "Go struct field configYAML.\(block) of type embed.securityConfig")
@@ -100,7 +107,8 @@ struct ConfigFile {
         for pair in mapping {
             let key = pair.name
             let value = pair.value
-            // Many published files have a flag's name in the block, above all `peer-client-cert-auth`. etcd overlooks it.
+            // Many published files have a flag's name in the block, above all `peer-client-cert-auth`. etcd overlooks
+            // it.
             guard let name = keys[key] ?? keys.values.first(where: { $0 == key }) else {
                 // etcd has this key in both blocks, but checks only the addresses of peers.
                 if key == "skip-client-san-verification" { continue }
@@ -125,7 +133,8 @@ struct ConfigFile {
         else {
             guard !looksLikeSecuritySetting(key) else {
                 throw .verification(
-                    "unknown key \(GoFormat.quoted(key)) in the config file. Check its spelling and indentation, or remove it")
+                    "unknown key \(GoFormat.quoted(key)) in the config file. Check its spelling and indentation, or remove it"
+                )
             }
             notices.log(.warning, "unknown key \(GoFormat.quoted(key)) in the config file")
             return
@@ -142,14 +151,16 @@ struct ConfigFile {
         settings.set(option.name, to: text, from: .file)
     }
 
-    /// Whether an unknown top-level key looks like a misspelt or misplaced security setting, which must not be skipped with a warning.
+    /// Whether an unknown top-level key looks like a misspelt or misplaced security setting, which must not be skipped
+    /// with a warning.
     private func looksLikeSecuritySetting(_ key: String) -> Bool {
         let name = key.replacing("_", with: "-")
         return TLSOptions.securityOptions.contains(name)
             || ["transport-sec", "security", "cert-auth", "allowed-", "crl"].contains { name.contains($0) }
     }
 
-    /// Reads the value of one of etclite's own options as its flag would. etcd's YAML types and messages do not bind those.
+    /// Reads the value of one of etclite's own options as its flag would. etcd's YAML types and messages do not bind
+    /// those.
     private func flagValue(_ node: YAMLNode, of option: Option) throws(StartupError) -> String {
         if let text = node.scalar?.string, OptionValue.validationError(text, option.kind) == nil { return text }
         let shown = node.scalar.map { " " + GoFormat.quoted($0.string) } ?? ""
@@ -186,7 +197,9 @@ struct ConfigFile {
             return value ? "true" : "false"
         case .unsigned, .signed, .milliseconds, .size:
             guard jsonType(node) == .number else { throw wrongType(node, target) }
-            guard OptionValue.validationError(text, option.kind) == nil else { throw wrongType(node, target, showing: text) }
+            guard OptionValue.validationError(text, option.kind) == nil else {
+                throw wrongType(node, target, showing: text)
+            }
             return text
         case .duration, .durationWithDays:
             // A file that etcd accepts may have a unit, under a key that its release does not know.

@@ -25,13 +25,14 @@ struct DataDirectorySurvey {
         }
         for name in unexpected {
             notices.log(
-                .warning, "found invalid file/dir \(name) under data dir \(directory) (Ignore this if you are upgrading etcd)")
+                .warning,
+                "found invalid file/dir \(name) under data dir \(directory) (Ignore this if you are upgrading etcd)")
         }
         let files = names.contains("member") ? try Self.names(in: directory + "/member", hostEnvironment) : []
         holdsProxy = names.contains("proxy")
         if holdsProxy {
-            // When etcd falls back to a proxy it leaves a member directory without a log, and then does not restart. Tolerate
-            // that.
+            // When etcd falls back to a proxy it leaves a member directory without a log, and then does not restart.
+            // Tolerate that.
             guard !files.contains("log.db"), !files.contains("wal") else {
                 throw .fatal("invalid datadir. Both member and proxy directories exist.")
             }
@@ -39,7 +40,8 @@ struct DataDirectorySurvey {
             return
         }
         let isImporting = files.contains("import") || names.contains("member.import") && !names.contains("member")
-        let holdsOurs = files.contains("log.db") || files.contains("wal-dir") && files.contains("tree.db") || isImporting
+        let holdsOurs =
+            files.contains("log.db") || files.contains("wal-dir") && files.contains("tree.db") || isImporting
         let holdsEtcd = DataDirectory(path: directory).holdsEtcdFiles
         holdsMember = holdsOurs || holdsEtcd
         if holdsEtcd, !holdsOurs, !importsEtcd {
@@ -54,12 +56,14 @@ struct DataDirectorySurvey {
         String("rwxrwxrwx".enumerated().map { index, letter in mode >> UInt32(8 - index) & 1 == 1 ? letter : "-" })
     }
 
-    private static func names(in directory: String, _ hostEnvironment: HostEnvironment) throws(StartupError) -> [String] {
+    private static func names(in directory: String, _ hostEnvironment: HostEnvironment) throws(StartupError) -> [String]
+    {
         switch hostEnvironment.list(directory) {
         case .missing: return []
         case .names(let names): return names
         case .failed(let reason):
-            throw .fatal(NextStep.inspect(directory).appended(to: "cannot access data directory: open \(directory): \(reason)"))
+            throw .fatal(
+                NextStep.inspect(directory).appended(to: "cannot access data directory: open \(directory): \(reason)"))
         }
     }
 }

@@ -16,8 +16,8 @@ struct EnvironmentVariables {
         option.variables.compactMap { name in environment[name].flatMap { $0.isEmpty ? nil : (name, $0) } }
     }
 
-    /// Adds the variables that no flag overrides to `settings`, and logs which were used, shadowed or unknown. An empty variable
-    /// counts as unset.
+    /// Adds the variables that no flag overrides to `settings`, and logs which were used, shadowed or unknown. An empty
+    /// variable counts as unset.
     ///
     /// - Throws: `.verification` for an invalid value.
     func merge(into settings: inout Settings, notices: inout [StartupLogEvent]) throws(StartupError) {
@@ -37,8 +37,8 @@ struct EnvironmentVariables {
         }
     }
 
-    /// Removes the artefacts of an environment file written on Windows: a byte order mark in the first name and a carriage return
-    /// at the end of each value.
+    /// Removes the artefacts of an environment file written on Windows: a byte order mark in the first name and a
+    /// carriage return at the end of each value.
     private static func normalized(_ environment: [String: String]) -> [String: String] {
         var normalized: [String: String] = [:]
         for (name, value) in environment where name.contains("ETCD_") {
@@ -61,11 +61,13 @@ struct EnvironmentVariables {
         // etcd reads these two as well, but they have no effect once the command line is parsed.
         guard option.name != "version", option.name != "help" else { return }
         // A URL has its password before an at sign.
-        let isSecret = value.contains("@") || ["discovery-user", "discovery-password", "archive-command"].contains(option.name)
+        let isSecret =
+            value.contains("@") || ["discovery-user", "discovery-password", "archive-command"].contains(option.name)
         let shown = isSecret ? "***" : value
         if settings.source(of: option.name) == .flag {
             notices.log(
-                .warning, "environment variable \(variable)=\(shown) is shadowed by the command-line flag --\(option.name)",
+                .warning,
+                "environment variable \(variable)=\(shown) is shadowed by the command-line flag --\(option.name)",
                 label: "pkg/flags")
             return
         }

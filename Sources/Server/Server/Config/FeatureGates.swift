@@ -55,7 +55,8 @@ enum FeatureGates {
         }
     }
 
-    /// Sets the option of each gate. A named gate and a given option both take precedence over `AllAlpha` and `AllBeta`.
+    /// Sets the option of each gate. A named gate and a given option both take precedence over `AllAlpha` and
+    /// `AllBeta`.
     ///
     /// - Returns: Warnings about gates that have no effect.
     /// - Throws: `.verification` if a gate contradicts its option.

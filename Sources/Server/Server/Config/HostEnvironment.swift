@@ -64,7 +64,8 @@ private enum System {
         return .text(text)
     }
 
-    /// Decodes UTF-8 or UTF-16 with an optional byte order mark, as some Windows editors write. YAML allows both (YAML 1.2 §5.2).
+    /// Decodes UTF-8 or UTF-16 with an optional byte order mark, as some Windows editors write. YAML allows both (YAML
+    /// 1.2 §5.2).
     private static func text(_ bytes: [UInt8]) -> String? {
         if bytes.starts(with: [0xef, 0xbb, 0xbf]) { return String(validating: bytes.dropFirst(3), as: UTF8.self) }
         let isBigEndian = bytes.starts(with: [0xfe, 0xff])

@@ -26,7 +26,8 @@ package func launch(
     }
 }
 
-/// Parses the same command line again, to pick up changes in the config file. Logs the error and returns nil if that fails.
+/// Parses the same command line again, to pick up changes in the config file. Logs the error and returns nil if that
+/// fails.
 func reloadConfiguration(_ arguments: [String], _ environment: [String: String]) -> ServerConfiguration? {
     var attempt = LaunchAttempt(hostEnvironment: .live)
     do throws(StartupError) {
@@ -56,7 +57,9 @@ private struct LaunchAttempt {
         notices = reader.notices
         var settings = reader.settings
         let variables = EnvironmentVariables(environment)
-        if let path = settings.isGiven("config-file") ? settings.text("config-file") : variables.value(of: "config-file") {
+        if let path = settings.isGiven("config-file")
+            ? settings.text("config-file") : variables.value(of: "config-file")
+        {
             settings = try readConfigFile(path, ignoring: settings, variables)
         } else {
             try variables.merge(into: &settings, notices: &notices)
@@ -97,8 +100,8 @@ private struct LaunchAttempt {
         return .run(configuration, notices: notices)
     }
 
-    /// Reads the configuration file, which is then the only source of settings, as in etcd. Packages export permissive defaults as
-    /// variables (`ETCD_CLIENT_CERT_AUTH=false`, clear-text URLs) and rely on the file to replace them.
+    /// Reads the configuration file, which is then the only source of settings, as in etcd. Packages export permissive
+    /// defaults as variables (`ETCD_CLIENT_CERT_AUTH=false`, clear-text URLs) and rely on the file to replace them.
     ///
     /// - Throws: Also when an ignored flag or variable requests a security setting that the file does not set.
     private mutating func readConfigFile(
@@ -118,7 +121,8 @@ private struct LaunchAttempt {
         for option in OptionTable.all where option.name != "config-file" {
             let flag = flags.source(of: option.name).map { _ in flags.text(option.name) }
             let sources: [(String, String?)] =
-                [("flag --\(option.name)", flag)] + variables.given(option).map { ("environment variable \($0.name)", $0.value) }
+                [("flag --\(option.name)", flag)]
+                + variables.given(option).map { ("environment variable \($0.name)", $0.value) }
             for case (let source, let value?) in sources {
                 // etcd's file lacks these two, and ignoring the second could start the real import.
                 let isImport = option.name == "import-etcd" && GoLiteral.bool(value) == true
@@ -176,7 +180,8 @@ private struct LaunchAttempt {
 
     private func lines(_ notices: [StartupLogEvent]) -> String {
         notices.map { notice in
-            String(decoding: format.bytes(level: notice.level, label: notice.label, ZapEntry(notice.text)), as: UTF8.self)
+            String(
+                decoding: format.bytes(level: notice.level, label: notice.label, ZapEntry(notice.text)), as: UTF8.self)
         }.joined()
     }
 }
@@ -195,7 +200,8 @@ extension ServerConfiguration {
         ].map { StartupLogEvent(.info, "embed", $0) }
         if maxRequestBytes > 10_485_760 {
             lines.log(
-                .warning, "MaxRequestBytes \(maxRequestBytes) exceeds maximum recommended size 10485760", label: "etcdserver")
+                .warning, "MaxRequestBytes \(maxRequestBytes) exceeds maximum recommended size 10485760",
+                label: "etcdserver")
         }
         return lines
     }

@@ -29,7 +29,8 @@ enum LegacyAddresses {
     /// - Throws: `.verification` when a legacy flag and its replacement are both set.
     static func translate(_ settings: inout Settings, hostEnvironment: HostEnvironment) throws(StartupError) {
         for flags in ports {
-            for (new, old) in [(flags.advertise, flags.address), (flags.listen, flags.bindAddress)] where settings.isGiven(old) {
+            for (new, old) in [(flags.advertise, flags.address), (flags.listen, flags.bindAddress)]
+            where settings.isGiven(old) {
                 if settings.isGiven(new) { throw .verification("Set only one of flags -\(new) and -\(old)") }
             }
             guard settings.isGiven(flags.address) || settings.isGiven(flags.bindAddress) else { continue }
@@ -41,7 +42,9 @@ enum LegacyAddresses {
             if !settings.isGiven(flags.advertise) {
                 settings.set(flags.advertise, to: url(address.host, port), from: source)
             }
-            if let bind = HostAndPort(withoutScheme(settings.text(flags.bindAddress))), settings.isGiven(flags.bindAddress) {
+            if let bind = HostAndPort(withoutScheme(settings.text(flags.bindAddress))),
+                settings.isGiven(flags.bindAddress)
+            {
                 let host = bind.host.isEmpty ? "0.0.0.0" : bind.host
                 settings.set(flags.listen, to: url(host, bind.port ?? port), from: source)
             } else if !settings.isGiven(flags.listen) {
@@ -50,8 +53,8 @@ enum LegacyAddresses {
         }
     }
 
-    /// The peer URLs of `-peers` and `-peers-file`, in the order given, without this member's own. In 0.4.6, a list with only the
-    /// member itself counts as empty.
+    /// The peer URLs of `-peers` and `-peers-file`, in the order given, without this member's own. In 0.4.6, a list
+    /// with only the member itself counts as empty.
     ///
     /// - Throws: `.verification` for an invalid address or an unreadable file.
     static func peers(
@@ -65,7 +68,8 @@ enum LegacyAddresses {
         var peers: [EndpointURL] = []
         for item in items {
             guard let address = HostAndPort(withoutScheme(item)), let port = address.port, !address.host.isEmpty,
-                let url = try? EndpointURL(parsing: self.url(address.host, port, isEncrypted: settings.isGiven("peer-cert-file")))
+                let url = try? EndpointURL(
+                    parsing: self.url(address.host, port, isEncrypted: settings.isGiven("peer-cert-file")))
             else { throw .verification("-peers has \(GoFormat.quoted(item)), which does not have the form host:port") }
             if !own.contains(url), !peers.contains(url) { peers.append(url) }
         }
@@ -78,8 +82,8 @@ enum LegacyAddresses {
         return text[...]
     }
 
-    /// The documentation of 0.4.6 says that it listens on the advertised host, but its code listens on all interfaces. Use the
-    /// host if it is local, else all interfaces: an address behind NAT cannot be bound.
+    /// The documentation of 0.4.6 says that it listens on the advertised host, but its code listens on all interfaces.
+    /// Use the host if it is local, else all interfaces: an address behind NAT cannot be bound.
     private static func listenHost(_ host: String, _ hostEnvironment: HostEnvironment) -> String {
         host == "localhost" || (HostAndPort.isAddress(host) && hostEnvironment.isLocalAddress(host)) ? host : "0.0.0.0"
     }

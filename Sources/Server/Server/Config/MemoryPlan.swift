@@ -30,8 +30,8 @@ struct MemoryPlan: Equatable, Sendable {
 }
 
 extension MemoryPlan {
-    /// The default: half of the usable memory up to 512 MiB, or a 32nd if that is more. On a large machine the kernel's page cache
-    /// makes better use of the rest.
+    /// The default: half of the usable memory up to 512 MiB, or a 32nd if that is more. On a large machine the kernel's
+    /// page cache makes better use of the rest.
     ///
     /// - Parameter read: Returns a file's contents.
     init(read: (String) -> String?) {

@@ -38,7 +38,8 @@ struct Option: Sendable {
 
     enum Support: Equatable, Sendable {
         case supported
-        /// Tunes internals of etcd that etclite does not have. A non-default value causes a warning that it has no effect.
+        /// Tunes internals of etcd that etclite does not have. A non-default value causes a warning that it has no
+        /// effect.
         case inert
         /// Asks for something that etclite does not do. A non-default value causes a warning with this reason.
         case ignored(String)
@@ -72,7 +73,9 @@ struct Option: Sendable {
     var variable: String { "ETCD_" + name.uppercased().map { $0 == "-" ? "_" : String($0) }.joined() }
 
     /// Whether the option can also be written with `OptionTable.experimentalPrefix`.
-    var acceptsPrefix: Bool { !OptionTable.legacyNames.contains(name) && !["config-file", "version", "help"].contains(name) }
+    var acceptsPrefix: Bool {
+        !OptionTable.legacyNames.contains(name) && !["config-file", "version", "help"].contains(name)
+    }
 
     /// `variable`, and the same for the prefixed name.
     var variables: [String] { [variable] + (acceptsPrefix ? ["ETCD_EXPERIMENTAL" + variable.dropFirst(4)] : []) }

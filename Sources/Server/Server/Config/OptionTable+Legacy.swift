@@ -7,7 +7,8 @@ extension OptionTable {
         ),
         Option("unsafe-no-fsync", .boolean, "false", .ignored("etclite syncs every write"), "Disable fsync."),
         Option(
-            "enable-v2v3", .text, "", .ignored("the v2 API has its own keys, and does not see those under this v3 prefix"),
+            "enable-v2v3", .text, "",
+            .ignored("the v2 API has its own keys, and does not see those under this v3 prefix"),
             "Serve the v2 API from the v3 store under this prefix."),
         Option(
             "initial-corrupt-check", .boolean, "false",
@@ -23,7 +24,8 @@ extension OptionTable {
             "Same as --enable-lease-checkpoint; lease checkpoints are always persisted."),
         Option(
             "peer-skip-client-san-verification", .boolean, "false",
-            "Accept peer connections from addresses that are not among the subject alternative names of the peer's certificate."),
+            "Accept peer connections from addresses that are not among the subject alternative names of the peer's certificate."
+        ),
         Option(
             "watch-progress-notify-interval", .duration, "10m",
             "Interval of progress notifications to idle v3 watches that request them; use 5s for kube-apiserver."),
@@ -40,13 +42,16 @@ extension OptionTable {
         Option("max-learners", .signed, "1", "Maximum number of learners in the cluster."),
         Option(
             "snapshot-catchup-entries", .unsigned(.uint64), "5000",
-            "Number of entries that a compaction of the Raft log retains for slow followers; a large store retains more."),
+            "Number of entries that a compaction of the Raft log retains for slow followers; a large store retains more."
+        ),
         Option(
             "set-member-localaddr", .boolean, "false",
-            "Connect to peers from the first IP address of --initial-advertise-peer-urls that is not a loopback address."),
+            "Connect to peers from the first IP address of --initial-advertise-peer-urls that is not a loopback address."
+        ),
         Option(
             "compact-hash-check-enabled", .boolean, "false",
-            "Compare the members' state after compactions; etclite always does, as part of its continuous corruption check."),
+            "Compare the members' state after compactions; etclite always does, as part of its continuous corruption check."
+        ),
         Option(
             "compact-hash-check-time", .duration, "1m",
             "Maximum interval between state comparisons after compactions; etclite always checks four times a second."),
@@ -71,13 +76,17 @@ extension OptionTable {
     ]
 
     static let legacy: [Option] = [
-        Option("addr", .address, "", "Client address (host:port) to advertise and, unless --bind-addr is set, to listen on."),
+        Option(
+            "addr", .address, "",
+            "Client address (host:port) to advertise and, unless --bind-addr is set, to listen on."),
         Option("bind-addr", .bindAddress, "", "Address (host or host:port) to listen on for clients."),
         Option(
             "peer-addr", .address, "",
             "Peer address (host:port) to advertise and, unless --peer-bind-addr is set, to listen on."),
         Option("peer-bind-addr", .bindAddress, "", "Address (host or host:port) to listen on for peers."),
-        Option("peers", .text, "", .bootstrapOnly, "Comma-separated peer addresses (host:port) of an existing cluster to join."),
+        Option(
+            "peers", .text, "", .bootstrapOnly,
+            "Comma-separated peer addresses (host:port) of an existing cluster to join."),
         Option(
             "peers-file", .path, "", .bootstrapOnly,
             "File with the peer addresses of an existing cluster to join, separated by commas or newlines."),
@@ -85,7 +94,8 @@ extension OptionTable {
         retired("cluster-active-size"), retired("cluster-remove-delay"), retired("cluster-sync-interval"),
         retired("config"), retired("max-result-buffer"), retired("max-retry-attempts"), retired("retry-interval"),
         retired("cpuprofile"), retired("trace"), retired("graphite-host"),
-        retired("http-read-timeout"), retired("http-write-timeout"), retired("test.coverprofile"), retired("test.outputdir"),
+        retired("http-read-timeout"), retired("http-write-timeout"), retired("test.coverprofile"),
+        retired("test.outputdir"),
         retired("force", .boolean), retired("f", .boolean), retired("snapshot", .boolean),
         retired("v", .boolean), retired("vv", .boolean), retired("vvv", .boolean),
     ]

@@ -19,14 +19,16 @@ enum OptionTable {
 
     /// The flags that no etcd has.
     static let ownNames = Set((history + limits).map(\.name)).subtracting(["max-request-bytes"]).union([
-        "v2-max-events", "import-etcd", "auto-heal", "scrub-interval", "snapshot-format", "strict-alarms", "etcd-version",
+        "v2-max-events", "import-etcd", "auto-heal", "scrub-interval", "snapshot-format", "strict-alarms",
+        "etcd-version",
         "open-v2-keys", "open-v3-keys", "legacy-auth", "import-etcd-dry-run", "auto-join", "initial-restore",
     ])
 
     private static let byName: [String: Option] = Dictionary(
         all.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
 
-    /// etcd 3.6 and 3.7 removed this prefix from many flags. The table lists each flag without it, and accepts both forms.
+    /// etcd 3.6 and 3.7 removed this prefix from many flags. The table lists each flag without it, and accepts both
+    /// forms.
     static let experimentalPrefix = "experimental-"
 
     /// Looks up a flag by its name or alias, without dashes, and with or without `experimentalPrefix`.
@@ -46,13 +48,17 @@ enum OptionTable {
         Option("wal-dir", .path, "", "Separate directory for the Raft log, usually on another disk."),
         Option(
             "snapshot-count", .unsigned(.uint64), "100000",
-            "Maximum number of applied entries between two compactions of the Raft log; its size may trigger one earlier."),
-        Option("heartbeat-interval", .unsigned(.uint), "100", "Interval between the leader's heartbeats, in milliseconds."),
+            "Maximum number of applied entries between two compactions of the Raft log; its size may trigger one earlier."
+        ),
+        Option(
+            "heartbeat-interval", .unsigned(.uint), "100", "Interval between the leader's heartbeats, in milliseconds."),
         Option(
             "election-timeout", .unsigned(.uint), "1000",
-            "Time without a leader before an election starts, in milliseconds; at least five times --heartbeat-interval."),
+            "Time without a leader before an election starts, in milliseconds; at least five times --heartbeat-interval."
+        ),
         Option("initial-election-tick-advance", .boolean, "true", "Shorten the first election timeout after startup."),
-        Option("listen-peer-urls", .urls, "http://localhost:2380", "Comma-separated URLs to listen on for other members."),
+        Option(
+            "listen-peer-urls", .urls, "http://localhost:2380", "Comma-separated URLs to listen on for other members."),
         Option("listen-client-urls", .urls, "http://localhost:2379", "Comma-separated URLs to listen on for clients."),
         Option(
             "listen-client-http-urls", .urls, "",
@@ -60,7 +66,8 @@ enum OptionTable {
         Option(
             "listen-metrics-urls", .urls, "",
             "Additional URLs to listen on that serve only /metrics, /health, /livez and /readyz."),
-        Option("v2-max-events", .unsigned(.uint), "1000", "Number of past v2 events to retain for watches with waitIndex."),
+        Option(
+            "v2-max-events", .unsigned(.uint), "1000", "Number of past v2 events to retain for watches with waitIndex."),
         Option(
             "import-etcd", .boolean, "false",
             "Convert a data directory of etcd, keep the original in it, and join the members that do the same. Has no effect on any other directory."
@@ -74,7 +81,8 @@ enum OptionTable {
             "Replace a corrupt or missing state database from another member, or from the history and the log."),
         Option(
             "scrub-interval", .durationWithDays, "30s",
-            "Minimum pause between two background checks of all stored data; longer for a large store. 0 turns them off."),
+            "Minimum pause between two background checks of all stored data; longer for a large store. 0 turns them off."
+        ),
         Option("max-snapshots", .unsigned(.uint), "5", .inert, "Maximum number of snapshot files to retain."),
         Option("max-wals", .unsigned(.uint), "5", .inert, "Maximum number of WAL files to retain."),
         Option(
@@ -83,7 +91,8 @@ enum OptionTable {
         ),
         Option(
             "snapshot-format", .choice(["etclite", "etcd"]), "etclite",
-            "Format that `etcdctl snapshot save` receives: etclite (both APIs) or etcd (v3 only, readable by etcd's tools)."),
+            "Format that `etcdctl snapshot save` receives: etclite (both APIs) or etcd (v3 only, readable by etcd's tools)."
+        ),
         Option(
             "strict-alarms", .boolean, "false",
             "Keep the NOSPACE alarm until it is disarmed, as etcd does, instead of clearing it when space is freed."),
@@ -106,7 +115,8 @@ enum OptionTable {
         Option("socket-reuse-address", .boolean, "false", "Set SO_REUSEADDR on listeners; etclite always does."),
         Option(
             "raft-read-timeout", .duration, "15s",
-            "Time without data from a peer after which the connection is closed; at least 15s and two election timeouts."),
+            "Time without data from a peer after which the connection is closed; at least 15s and two election timeouts."
+        ),
         Option(
             "raft-write-timeout", .duration, "3s",
             "Time for which a peer may acknowledge no data before the connection is closed; at least 3s and one election timeout."
@@ -139,32 +149,39 @@ enum OptionTable {
             "auto-join", .boolean, "false",
             "With an empty data directory, join the members of --initial-cluster under a new ID; form a cluster only if all are empty."
         ),
-        Option("initial-restore", .text, "", "Backup, etcd snapshot or archive from which --auto-join starts a new cluster."),
+        Option(
+            "initial-restore", .text, "",
+            "Backup, etcd snapshot or archive from which --auto-join starts a new cluster."),
         Option(
             "advertise-client-urls", .urls, "http://localhost:2379",
             "Comma-separated URLs at which clients reach this member."),
-        Option("discovery", .text, "", .bootstrapOnly, "Discovery URL through which the initial members find each other."),
+        Option(
+            "discovery", .text, "", .bootstrapOnly, "Discovery URL through which the initial members find each other."),
         Option(
             "discovery-fallback", .choice(["proxy", "exit"]), "proxy",
             "Action when the cluster at the discovery URL is full: run as a v2 proxy (proxy) or stop (exit)."),
         Option("discovery-proxy", .text, "", "HTTP proxy for requests to the discovery URL."),
         Option("discovery-srv", .text, "", .bootstrapOnly, "DNS domain whose SRV records list the initial members."),
         Option("discovery-srv-name", .text, "", "Suffix of the SRV service names used with --discovery-srv."),
-        Option("strict-reconfig-check", .boolean, "true", "Reject membership changes that would cause a loss of quorum."),
+        Option(
+            "strict-reconfig-check", .boolean, "true", "Reject membership changes that would cause a loss of quorum."),
         Option(
             "pre-vote", .boolean, "true", .ignored("etclite always runs it"),
             "Run a pre-vote round before each election."),
         Option(
             "auto-compaction-retention", .text, "0",
-            "Amount of v3 revisions to retain, in the unit set by --auto-compaction-mode; 0 disables automatic compaction."),
+            "Amount of v3 revisions to retain, in the unit set by --auto-compaction-mode; 0 disables automatic compaction."
+        ),
         Option(
             "auto-compaction-mode", .text, "periodic",
             "Unit of --auto-compaction-retention: periodic (hours, or a duration such as 30m) or revision (a number of revisions)."
         ),
         Option(
-            "v2-deprecation", .choice(["not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"]),
+            "v2-deprecation",
+            .choice(["not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"]),
             "not-yet",
-            "Any stage after not-yet turns the v2 API off. With write-only and gone, a member that has v2 keys does not start."),
+            "Any stage after not-yet turns the v2 API off. With write-only and gone, a member that has v2 keys does not start."
+        ),
     ]
 
     // etclite's own flags.
@@ -179,11 +196,14 @@ enum OptionTable {
         ),
         Option(
             "archive-dir", .path, "",
-            "Directory that receives base snapshots and log segments, for point-in-time recovery; members may share it."),
+            "Directory that receives base snapshots and log segments, for point-in-time recovery; members may share it."
+        ),
         Option(
             "archive-retention", .durationWithDays, "0s",
             "How far back --archive-dir must be restorable, such as 30d; older files are removed. 0 keeps everything."),
-        Option("archive-interval", .durationWithDays, "60s", "Maximum time from a write until it is archived; at least 1s."),
+        Option(
+            "archive-interval", .durationWithDays, "60s", "Maximum time from a write until it is archived; at least 1s."
+        ),
         Option(
             "archive-command", .text, "",
             "Shell command that is run for each base snapshot and log segment until it succeeds; %p is the file's path, %f its name in the archive. Each member runs it for its own files."
@@ -224,7 +244,9 @@ enum OptionTable {
     ]
 
     private static let security: [Option] = [
-        Option("cors", .origins, "*", "Comma-separated origins allowed to make cross-origin (CORS) requests; * allows all."),
+        Option(
+            "cors", .origins, "*", "Comma-separated origins allowed to make cross-origin (CORS) requests; * allows all."
+        ),
         Option(
             "host-whitelist", .list, "*",
             "Comma-separated host names accepted in the Host header over plain HTTP; * allows all."),
@@ -238,7 +260,9 @@ enum OptionTable {
             "trusted-ca-file", .path, "",
             "CA file that verifies client certificates; when set, TLS clients must present one."),
         Option("ca-file", .path, "", "Legacy equivalent of --trusted-ca-file with --client-cert-auth."),
-        Option("client-cert-auth", .boolean, "false", "Require TLS clients to present a certificate signed by a trusted CA."),
+        Option(
+            "client-cert-auth", .boolean, "false",
+            "Require TLS clients to present a certificate signed by a trusted CA."),
         Option("client-crl-file", .path, "", "Certificate revocation list (CRL) file for client certificates."),
         Option(
             "client-cert-allowed-cn", .list, "",
@@ -257,7 +281,9 @@ enum OptionTable {
             "peer-trusted-ca-file", .path, "",
             "CA file that verifies peer certificates; when set, TLS peers must present one."),
         Option("peer-ca-file", .path, "", "Legacy equivalent of --peer-trusted-ca-file with --peer-client-cert-auth."),
-        Option("peer-client-cert-auth", .boolean, "false", "Require peers to present a certificate signed by a trusted CA."),
+        Option(
+            "peer-client-cert-auth", .boolean, "false", "Require peers to present a certificate signed by a trusted CA."
+        ),
         Option("peer-crl-file", .path, "", "Certificate revocation list (CRL) file for peer certificates."),
         Option(
             "peer-cert-allowed-cn", .list, "",
@@ -267,7 +293,8 @@ enum OptionTable {
             "Accept only peer certificates valid for one of these comma-separated host names."),
         Option(
             "peer-auto-tls", .boolean, "false",
-            "Generate a self-signed certificate for peer connections; the certificates of other members are then not verified."),
+            "Generate a self-signed certificate for peer connections; the certificates of other members are then not verified."
+        ),
         Option(
             "self-signed-cert-validity", .unsigned(.uint), "1",
             "Validity of the certificates generated by --auto-tls and --peer-auto-tls, in years."),
@@ -321,7 +348,9 @@ enum OptionTable {
         Option(
             "enable-pprof", .boolean, "false", .ignored("etclite is not a Go program, and serves no /debug/pprof"),
             "Serve Go profiling data."),
-        Option("metrics", .text, "basic", "Detail of /metrics: basic, or extensive, which adds the latency of each v3 method."),
+        Option(
+            "metrics", .text, "basic",
+            "Detail of /metrics: basic, or extensive, which adds the latency of each v3 method."),
         Option("enable-grpc-gateway", .boolean, "true", "Also serve the v3 API as JSON over HTTP."),
     ]
 
@@ -335,12 +364,15 @@ enum OptionTable {
         Option(
             "proxy-refresh-interval", .unsigned(.uint), "30000",
             "Interval at which the proxy refreshes its list of endpoints, in milliseconds."),
-        Option("proxy-dial-timeout", .unsigned(.uint), "1000", "Timeout for the proxy to connect to a member, in milliseconds."),
+        Option(
+            "proxy-dial-timeout", .unsigned(.uint), "1000",
+            "Timeout for the proxy to connect to a member, in milliseconds."),
         Option(
             "proxy-write-timeout", .unsigned(.uint), "5000",
             "Timeout for the proxy to send a request to a member, in milliseconds."),
         Option(
             "proxy-read-timeout", .unsigned(.uint), "0",
-            "Timeout for each read of a member's response by the proxy, in milliseconds; 0 disables it, which watches need."),
+            "Timeout for each read of a member's response by the proxy, in milliseconds; 0 disables it, which watches need."
+        ),
     ]
 }

@@ -12,7 +12,8 @@ enum OptionValue {
             return GoLiteral.bool(text) == nil ? "parse error" : nil
         case .unsigned(let type):
             return type == .uint32
-                ? GoLiteral.integer(text, as: UInt32.self).flagError : GoLiteral.integer(text, as: UInt64.self).flagError
+                ? GoLiteral.integer(text, as: UInt32.self).flagError
+                : GoLiteral.integer(text, as: UInt64.self).flagError
         case .signed:
             return GoLiteral.integer(text, as: Int64.self).flagError
         case .duration, .durationWithDays:

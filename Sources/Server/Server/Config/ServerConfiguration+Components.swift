@@ -77,7 +77,7 @@ extension ServerConfiguration {
         if history.maxBytes == 0 {
             history.retention = 0
             history.maxBytes = nil
-         }
+        }
         history.archiveDirectory = settings.given("archive-dir")
         history.archiveCommand = settings.given("archive-command")
         history.archiveRetention = settings.duration("archive-retention")
@@ -88,7 +88,8 @@ extension ServerConfiguration {
     var clientAPI: ClientAPIConfiguration {
         var api = ClientAPIConfiguration()
         let origins = settings.textOrDefault("cors")
-        api.corsOrigins = origins == "*" ? ["*"] : ((try? EndpointURL.list(origins, needsPort: false)) ?? []).map(\.text)
+        api.corsOrigins =
+            origins == "*" ? ["*"] : ((try? EndpointURL.list(origins, needsPort: false)) ?? []).map(\.text)
         api.hostWhitelist = Blanks.items(settings.textOrDefault("host-whitelist"))
         api.isV2Enabled = settings.boolean("enable-v2") && settings.textOrDefault("v2-deprecation") == "not-yet"
         api.isJSONEnabled = settings.boolean("enable-grpc-gateway")
@@ -114,7 +115,9 @@ extension ServerConfiguration {
     var httpLimits: HTTPServerLimits {
         var limits = HTTPServerLimits()
         limits.maxConnections = settings.count("max-connections")
-        if !settings.isGiven("max-connections") { limits.maxConnections = min(limits.maxConnections, memory.connections) }
+        if !settings.isGiven("max-connections") {
+            limits.maxConnections = min(limits.maxConnections, memory.connections)
+        }
         limits.reusesPort = settings.boolean("socket-reuse-port")
         limits.maxBodyBytes = settings.count("max-request-body-bytes")
         limits.maxHeadBytes = settings.count("max-header-bytes")
@@ -143,14 +146,17 @@ extension ServerConfiguration {
     var peerLimits: PeerLimits {
         var limits = PeerLimits(electionMilliseconds: electionMilliseconds)
         limits.isPortEncrypted = listenPeerURLs.contains(where: \.scheme.isEncrypted)
-        limits.idleTimeoutSeconds = max(limits.idleTimeoutSeconds, Int(settings.duration("raft-read-timeout") / 1_000_000_000))
+        limits.idleTimeoutSeconds = max(
+            limits.idleTimeoutSeconds, Int(settings.duration("raft-read-timeout") / 1_000_000_000))
         limits.tcpUserTimeoutMilliseconds = max(
-            limits.tcpUserTimeoutMilliseconds, Int(Int32(clamping: settings.duration("raft-write-timeout") / 1_000_000)))
+            limits.tcpUserTimeoutMilliseconds, Int(Int32(clamping: settings.duration("raft-write-timeout") / 1_000_000))
+        )
         guard settings.boolean("set-member-localaddr") else { return limits }
-        limits.localAddress = initialAdvertisePeerURLs.compactMap { try? SocketAddress(ipAddress: $0.host, port: 0) }.first {
-            guard let text = $0.ipAddress else { return false }
-            return !text.hasPrefix("127.") && !["::1", "::", "0.0.0.0"].contains(text)
-        }
+        limits.localAddress = initialAdvertisePeerURLs.compactMap { try? SocketAddress(ipAddress: $0.host, port: 0) }
+            .first {
+                guard let text = $0.ipAddress else { return false }
+                return !text.hasPrefix("127.") && !["::1", "::", "0.0.0.0"].contains(text)
+            }
         return limits
     }
 
@@ -173,7 +179,9 @@ extension ServerConfiguration {
     var compactionRetention: CompactionRetention {
         let retention = settings.textOrDefault("auto-compaction-retention")
         let number = Int64(retention)
-        if settings.text("auto-compaction-mode") == "revision" { return number.map { $0 > 0 ? .revisions($0) : .all } ?? .all }
+        if settings.text("auto-compaction-mode") == "revision" {
+            return number.map { $0 > 0 ? .revisions($0) : .all } ?? .all
+        }
         let kept = number.map { max(0, min($0, 1 << 40)) * 3600 } ?? OptionValue.seconds(retention)
         return kept > 0 ? .seconds(kept) : .all
     }

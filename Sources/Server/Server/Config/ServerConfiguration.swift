@@ -3,7 +3,8 @@ import GoCompat
 import Logging
 import TLS
 
-/// The server's configuration: the validated options, and what follows from them and from the host. Created by `launch`.
+/// The server's configuration: the validated options, and what follows from them and from the host. Created by
+/// `launch`.
 ///
 /// The defaults are those of `OptionTable`. Most properties parse their option at each access.
 package struct ServerConfiguration: Equatable, Sendable {
@@ -43,11 +44,12 @@ package struct ServerConfiguration: Equatable, Sendable {
     /// `bootstrapCluster(hostEnvironment:)`.
     var initialCluster: String {
         // The default is derived from the name and the advertised URLs, which etcd 0.5 failed to do.
-        settings.given("initial-cluster") ?? initialAdvertisePeerURLs.map { "\(name)=\($0.text)" }.joined(separator: ",")
+        settings.given("initial-cluster")
+            ?? initialAdvertisePeerURLs.map { "\(name)=\($0.text)" }.joined(separator: ",")
     }
     var initialClusterState: ClusterState { ClusterState(rawValue: settings.text("initial-cluster-state")) ?? .new }
-    /// Distinguishes clusters with the same URLs; an input of all member and cluster IDs. An empty token is valid and yields
-    /// different IDs, so it does not fall back to the default.
+    /// Distinguishes clusters with the same URLs; an input of all member and cluster IDs. An empty token is valid and
+    /// yields different IDs, so it does not fall back to the default.
     var clusterName: String { discovery.token ?? settings.text("initial-cluster-token") }
     /// Used unless `initialCluster` lists the initial members.
     var discovery: DiscoverySettings { DiscoverySettings(settings: settings) }
@@ -55,7 +57,9 @@ package struct ServerConfiguration: Equatable, Sendable {
     var isProxy: Bool { proxyMode != .off || holdsProxy }
 
     /// Applied entries between two log compactions. As in etcd, 0 selects the default.
-    var snapshotCount: UInt64 { settings.unsigned("snapshot-count") == 0 ? 100_000 : settings.unsigned("snapshot-count") }
+    var snapshotCount: UInt64 {
+        settings.unsigned("snapshot-count") == 0 ? 100_000 : settings.unsigned("snapshot-count")
+    }
     var heartbeatMilliseconds: Int { settings.count("heartbeat-interval") }
     var electionMilliseconds: Int { settings.count("election-timeout") }
     /// The timeout of a write, quorum read or membership change: 5 s plus two election timeouts.
@@ -77,7 +81,9 @@ package struct ServerConfiguration: Equatable, Sendable {
     /// The number of connection loops; nil to derive it from the usable cores.
     var ioThreads: Int? { Int(settings.text("io-threads")) }
 
-    var logLevel: Logger.Level { settings.boolean("debug") ? .debug : Self.logLevel(named: settings.text("log-level")) ?? .info }
+    var logLevel: Logger.Level {
+        settings.boolean("debug") ? .debug : Self.logLevel(named: settings.text("log-level")) ?? .info
+    }
     var logFormat: LogFormat { Self.logFormat(settings) }
     /// Nil unless log files are rotated.
     var logRotation: LogRotation? { try? Self.logRotation(settings) }
@@ -103,8 +109,8 @@ struct DiscoverySettings {
     var url: String { settings.text("discovery") }
     /// The HTTP proxy for requests to `url`; empty if unused.
     var httpProxy: String { settings.text("discovery-proxy") }
-    /// Whether the process becomes a proxy when the discovered cluster is full. Otherwise it exits. The releases of etcd that have
-    /// v3 discovery have no proxy.
+    /// Whether the process becomes a proxy when the discovered cluster is full. Otherwise it exits. The releases of
+    /// etcd that have v3 discovery have no proxy.
     var fallsBackToProxy: Bool { settings.textOrDefault("discovery-fallback") == "proxy" && v3 == nil }
     /// The DNS domain of the SRV records; empty if unused.
     var domain: String { settings.text("discovery-srv") }
@@ -128,12 +134,14 @@ extension ServerConfiguration {
         if settings.isGiven("memory-budget") {
             memory.budgetBytes = settings.count("memory-budget")
             memory.isExplicit = true
-         }
+        }
     }
 
-    /// A member that listens on all interfaces but advertises the default `localhost` would direct other hosts to themselves. As
-    /// etcd does, advertise the host's default address instead.
-    private func advertised(_ option: String, listening: [EndpointURL], _ hostEnvironment: HostEnvironment) -> [EndpointURL] {
+    /// A member that listens on all interfaces but advertises the default `localhost` would direct other hosts to
+    /// themselves. As etcd does, advertise the host's default address instead.
+    private func advertised(_ option: String, listening: [EndpointURL], _ hostEnvironment: HostEnvironment)
+        -> [EndpointURL]
+    {
         let urls = self.urls(option)
         guard urls.map(\.text) == [OptionTable.option(option)?.defaultValue], let first = listening.first,
             first.host == "0.0.0.0", let address = hostEnvironment.defaultAddress(),

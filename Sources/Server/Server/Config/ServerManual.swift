@@ -4,7 +4,8 @@ import OperatorText
 enum ServerManual {
     static let manual = ProgramManual(
         name: "etclite", aliases: ["etcd"], summary: "an etcd-compatible distributed key-value store built on SQLite",
-        version: BuildVersion.etclite, chapter: 8, synopsis: ["etclite [flags]", "etclite completion bash|zsh|fish|man"],
+        version: BuildVersion.etclite, chapter: 8,
+        synopsis: ["etclite [flags]", "etclite completion bash|zsh|fish|man"],
         options: OptionTable.groups.map { group in
             (group.title + " flags", group.options.filter(HelpText.isListed).map(describe))
         }, commands: [ProgramManual.completionCommand()],
@@ -40,7 +41,9 @@ enum ServerManual {
                 .bindAddress:
                 .any
             }
-        let defaultNote = option.defaultValue.isEmpty || option.kind == .boolean ? "" : " Default: \(option.defaultValue)."
-        return ProgramManual.Option(["--" + option.name], value, option.help + HelpText.supportNote(option) + defaultNote)
+        let defaultNote =
+            option.defaultValue.isEmpty || option.kind == .boolean ? "" : " Default: \(option.defaultValue)."
+        return ProgramManual.Option(
+            ["--" + option.name], value, option.help + HelpText.supportNote(option) + defaultNote)
     }
 }

@@ -1,7 +1,8 @@
 import Discovery
 import GoCompat
 
-/// The raw option values by their names in `OptionTable`: from the config file if there is one, else from flags and then environment variables.
+/// The raw option values by their names in `OptionTable`: from the config file if there is one, else from flags and
+/// then environment variables.
 struct Settings: Equatable, Sendable {
     enum Source: Sendable {
         case flag, environment, file

@@ -21,7 +21,9 @@ enum StartupChecks {
             }
         }
         for name in ["initial-advertise-peer-urls", "advertise-client-urls"] {
-            if let problem = EndpointURL.problem(advertising: settings.urls(name), flag: name) { throw .verification(problem) }
+            if let problem = EndpointURL.problem(advertising: settings.urls(name), flag: name) {
+                throw .verification(problem)
+            }
         }
         if ["initial-cluster", "discovery", "discovery-srv"].count(where: { settings.isGiven($0) }) > 1 {
             throw .verification(
@@ -65,15 +67,19 @@ enum StartupChecks {
 
     private static func verifyHistory(_ settings: Settings) throws(StartupError) {
         guard settings.duration("archive-retention") == 0 || settings.isGiven("archive-dir") else {
-            throw .verification("--archive-retention applies only to --archive-dir; for --archive-command, use etcliteutl prune")
+            throw .verification(
+                "--archive-retention applies only to --archive-dir; for --archive-command, use etcliteutl prune")
         }
-        for (name, allowsZero) in [("history-retention", true), ("archive-retention", true), ("archive-interval", false)]
+        for (name, allowsZero) in [
+            ("history-retention", true), ("archive-retention", true), ("archive-interval", false),
+        ]
         where settings.isGiven(name) {
             let duration = settings.duration(name)
             if allowsZero, duration == 0 { continue }
             guard (HistorySettings.second...HistorySettings.maxDuration).contains(duration) else {
                 throw .verification(
-                    "--\(name) must be \(allowsZero ? "0 or " : "")between 1s and 876000h (set to \(settings.text(name)))")
+                    "--\(name) must be \(allowsZero ? "0 or " : "")between 1s and 876000h (set to \(settings.text(name)))"
+                )
             }
         }
     }
@@ -88,7 +94,8 @@ enum StartupChecks {
             throw .verification("multi logoutput for \(GoFormat.quoted("default")) is not supported yet")
         }
         guard outputs.count <= maxLogOutputs else {
-            throw .verification("--log-outputs lists \(outputs.count) outputs, but at most \(maxLogOutputs) are supported")
+            throw .verification(
+                "--log-outputs lists \(outputs.count) outputs, but at most \(maxLogOutputs) are supported")
         }
         _ = try ServerConfiguration.logRotation(settings)
         let level = settings.text("log-level")
@@ -119,7 +126,9 @@ enum StartupChecks {
         let mayBeProxy =
             !["off", ""].contains(settings.text("proxy"))
             || settings.isGiven("discovery") && settings.text("discovery-fallback") != "exit"
-        guard settings.isGiven("listen-client-urls"), !settings.isGiven("advertise-client-urls"), !mayBeProxy else { return }
+        guard settings.isGiven("listen-client-urls"), !settings.isGiven("advertise-client-urls"), !mayBeProxy else {
+            return
+        }
         throw .verification(
             "--advertise-client-urls is required when --listen-client-urls is set explicitly",
             further: [
@@ -155,7 +164,8 @@ enum StartupChecks {
             let kind = OptionTable.option(name)?.kind
             let unit = kind == .size ? " bytes" : kind == .milliseconds ? " milliseconds" : ""
             throw .verification(
-                "--\(name) must be between \(values.lowerBound) and \(values.upperBound)\(unit) (set to \(settings.text(name)))")
+                "--\(name) must be between \(values.lowerBound) and \(values.upperBound)\(unit) (set to \(settings.text(name)))"
+            )
         }
         try verifyEntrySize(settings)
     }
@@ -195,15 +205,19 @@ enum StartupChecks {
                 if isBootstrapping { continue }
                 let subject = option.name == "discovery" ? "discovery token" : "--\(option.name)"
                 let text = "\(subject) ignored since a cluster has already been initialized"
-                notices.log(.warning, "\(text). Valid log found at \(GoFormat.quoted(memberDirectory))", label: "etcdserver")
+                notices.log(
+                    .warning, "\(text). Valid log found at \(GoFormat.quoted(memberDirectory))", label: "etcdserver")
             }
         }
         for name in ["peers", "peers-file"] where isBootstrapping && settings.isGiven(name) {
-            for other in ["initial-cluster", "discovery", "discovery-srv", "discovery-endpoints"] where settings.isGiven(other) {
+            for other in ["initial-cluster", "discovery", "discovery-srv", "discovery-endpoints"]
+            where settings.isGiven(other) {
                 throw .verification("Set only one of flags -\(name) and -\(other)")
             }
         }
-        for (name, highest) in [("max-request-bytes", V3Settings.highestRequestBytes), ("max-txn-ops", V3Settings.highestTxnOps)]
+        for (name, highest) in [
+            ("max-request-bytes", V3Settings.highestRequestBytes), ("max-txn-ops", V3Settings.highestTxnOps),
+        ]
         where settings.unsigned(name) > highest {
             notices.log(.warning, "--\(name) is lowered to \(highest), the most that members can replicate")
         }
@@ -234,7 +248,8 @@ enum StartupChecks {
         return [
             StartupLogEvent(
                 .warning, "etcdmain",
-                "--auto-compaction-retention=\(retention) compacts nothing in revision mode. Use --auto-compaction-mode=periodic")
+                "--auto-compaction-retention=\(retention) compacts nothing in revision mode. Use --auto-compaction-mode=periodic"
+            )
         ]
     }
 }

@@ -11,7 +11,8 @@ enum TLSOptions {
         var optionPrefix: String { self == .peer ? "peer-" : "" }
     }
 
-    /// Options that restrict who may connect or that turn encryption on. None of them may be dropped with a mere warning.
+    /// Options that restrict who may connect or that turn encryption on. None of them may be dropped with a mere
+    /// warning.
     static let securityOptions = Set(
         restrictions("") + restrictions("peer-") + ["tls-min-version", "cipher-suites", "host-whitelist", "cors"]
             + ["", "peer-"].flatMap { prefix in
@@ -80,7 +81,8 @@ enum TLSOptions {
                 let certificate = settings.text(prefix + infix + "cert-file")
                 let key = settings.text(prefix + infix + "key-file")
                 guard certificate.isEmpty == key.isEmpty else {
-                    throw .fatal("\(name)KeyFile and \(name)CertFile must both be present[key: \(key), cert: \(certificate)]")
+                    throw .fatal(
+                        "\(name)KeyFile and \(name)CertFile must both be present[key: \(key), cert: \(certificate)]")
                 }
             }
         }
@@ -113,14 +115,17 @@ enum TLSOptions {
         ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"].flatMap { settings.urls($0) }
     }
 
-    /// Whether a port or the proxy needs the client certificate files. Templates often name them, with `http` URLs, before they exist.
+    /// Whether a port or the proxy needs the client certificate files. Templates often name them, with `http` URLs,
+    /// before they exist.
     static func usesClientFiles(_ settings: Settings) -> Bool {
         clientURLs(settings).contains(where: \.scheme.isEncrypted) || !["off", ""].contains(settings.text("proxy"))
     }
 
-    /// Rejects a certificate check that would never apply to any connection. etcd starts in that case and serves all clients.
+    /// Rejects a certificate check that would never apply to any connection. etcd starts in that case and serves all
+    /// clients.
     ///
-    /// A plaintext URL next to an encrypted one only gets a warning: that is the usual way to open a port for local tools.
+    /// A plaintext URL next to an encrypted one only gets a warning: that is the usual way to open a port for local
+    /// tools.
     private static func verifyEnforced(
         _ prefix: String, _ tls: TLSSettings, on urls: [EndpointURL], _ settings: Settings
     ) throws(StartupError) {
@@ -130,11 +135,15 @@ enum TLSOptions {
         }
         if let name = givenRestrictions.first, !tls.verifiesClientCertificate {
             throw .fatal(
-                "--\(name) has no effect while no certificate is required. Add --\(prefix)client-cert-auth, or remove it")
+                "--\(name) has no effect while no certificate is required. Add --\(prefix)client-cert-auth, or remove it"
+            )
         }
-        guard tls.requiresCertificate || !givenRestrictions.isEmpty, !urls.contains(where: \.scheme.isEncrypted) else { return }
+        guard tls.requiresCertificate || !givenRestrictions.isEmpty, !urls.contains(where: \.scheme.isEncrypted) else {
+            return
+        }
         let name =
-            givenRestrictions.first ?? prefix + (settings.boolean(prefix + "client-cert-auth") ? "client-cert-auth" : "ca-file")
+            givenRestrictions.first ?? prefix
+            + (settings.boolean(prefix + "client-cert-auth") ? "client-cert-auth" : "ca-file")
         let flag = prefix.isEmpty ? "--listen-client-urls" : "--listen-peer-urls"
         throw .fatal("--\(name) has no effect, because no URL of \(flag) is encrypted. Use https there, or remove it")
     }

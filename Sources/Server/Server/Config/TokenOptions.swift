@@ -2,7 +2,8 @@ import APICommon
 import GoCompat
 import TLS
 
-/// The value of `--auth-token`: `simple`, or JWT options such as `jwt,pub-key=/a.pem,priv-key=/b.pem,sign-method=RS256,ttl=10m`.
+/// The value of `--auth-token`: `simple`, or JWT options such as
+/// `jwt,pub-key=/a.pem,priv-key=/b.pem,sign-method=RS256,ttl=10m`.
 package struct TokenOptions: Equatable, Sendable {
     /// The signing method, such as `RS256`; nil for simple tokens.
     package var method: String?
@@ -43,14 +44,16 @@ package struct TokenOptions: Equatable, Sendable {
         // A certificate is accepted in place of the public key.
         if let text = publicKey, let key = CertificateInfo.publicKey(ofCertificate: text) { publicKey = key }
         do throws(JWTProvider.Failure) {
-            return try JWTProvider(method: method, publicKey: publicKey, privateKey: privateKey, ttlSeconds: secondsToLive)
+            return try JWTProvider(
+                method: method, publicKey: publicKey, privateKey: privateKey, ttlSeconds: secondsToLive)
         } catch {
             switch error {
             case .unknownMethod: throw Self.invalid
             case .missingKey: throw .fatal("auth: missing key data")
             case .keyMismatch: throw .fatal("auth: public and private keys don't match")
             case .unreadableKey:
-                throw .fatal("auth: the keys of --auth-token are not valid PEM, or not of the type that \(method) needs")
+                throw .fatal(
+                    "auth: the keys of --auth-token are not valid PEM, or not of the type that \(method) needs")
             }
         }
     }

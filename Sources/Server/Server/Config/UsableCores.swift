@@ -32,12 +32,15 @@ struct UsableCores {
 
 /// The control groups of this process, in versions 1 and 2 (cgroups(7)).
 enum Cgroup {
-    /// The directories whose limits apply: those of the group and of its ancestors. A container may see its own group as the root.
+    /// The directories whose limits apply: those of the group and of its ancestors. A container may see its own group
+    /// as the root.
     static func directories(of controller: Substring, read: (String) -> String?) -> [String] {
         (read("/proc/self/cgroup") ?? "").split(separator: "\n").flatMap { line -> [String] in
             // Each line is `ID:CONTROLLERS:PATH`, without controllers in version 2.
             let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
-            guard fields.count == 3, fields[1].isEmpty || fields[1].split(separator: ",").contains(controller) else { return [] }
+            guard fields.count == 3, fields[1].isEmpty || fields[1].split(separator: ",").contains(controller) else {
+                return []
+            }
             let root = fields[1].isEmpty ? "/sys/fs/cgroup" : "/sys/fs/cgroup/\(controller)"
             let names = fields[2].split(separator: "/")
             return (0...names.count).map { depth in root + names.prefix(depth).map { "/\($0)" }.joined() }

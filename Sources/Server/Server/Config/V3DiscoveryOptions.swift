@@ -22,7 +22,8 @@ enum V3DiscoveryOptions {
     ]
 
     private static func option(
-        _ name: String, _ kind: Option.Kind, _ defaultValue: String, _ help: String, _ support: Option.Support = .supported
+        _ name: String, _ kind: Option.Kind, _ defaultValue: String, _ help: String,
+        _ support: Option.Support = .supported
     ) -> Option {
         Option("discovery-" + name, kind, defaultValue, support, "v3 discovery: " + help)
     }
@@ -61,7 +62,8 @@ enum V3DiscoveryOptions {
             if isPartial { throw .verification("both --discovery-token and --discovery-endpoints must be set") }
             return
         }
-        for other in ["initial-cluster", "discovery", "discovery-srv", "discovery-proxy"] where settings.isGiven(other) {
+        for other in ["initial-cluster", "discovery", "discovery-srv", "discovery-proxy"] where settings.isGiven(other)
+        {
             throw .verification(
                 "multiple discovery or bootstrap flags are set. Choose one of \"\(other)\" and \"discovery-endpoints\"")
         }
@@ -74,8 +76,9 @@ enum V3DiscoveryOptions {
     // MARK: Config file
 
     /// The values in the `discovery-config` block, each with its path and its option.
-    static func values(in node: YAMLNode, at path: String) throws(StartupError) -> [(key: String, option: String, node: YAMLNode)]
-    {
+    static func values(in node: YAMLNode, at path: String) throws(StartupError) -> [(
+        key: String, option: String, node: YAMLNode
+    )] {
         if node.isNull { return [] }
         guard let mapping = node.mapping else { throw .verification("\(path) in the config file must be a mapping") }
         var values: [(key: String, option: String, node: YAMLNode)] = []
@@ -83,13 +86,16 @@ enum V3DiscoveryOptions {
             let name = pair.key.scalar?.string.lowercased() ?? ""
             let key = "\(path).\(name)"
             let option = "discovery-" + (name == "username" ? "user" : name)
-            if (path == "discovery-config" ? ["client"] : path.hasSuffix(".client") ? ["secure", "auth"] : []).contains(name) {
+            if (path == "discovery-config" ? ["client"] : path.hasSuffix(".client") ? ["secure", "auth"] : []).contains(
+                name)
+            {
                 values += try Self.values(in: pair.value, at: key)
             } else if options.contains(where: { $0.name == option }) {
                 values.append((key, option, pair.value))
             } else if !["max-request-bytes", "max-recv-bytes"].contains(name) {
                 throw .verification(
-                    "unknown key \(GoFormat.quoted(key)) in the config file. Check its spelling and indentation, or remove it")
+                    "unknown key \(GoFormat.quoted(key)) in the config file. Check its spelling and indentation, or remove it"
+                )
             }
         }
         return values

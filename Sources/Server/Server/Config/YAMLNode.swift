@@ -45,7 +45,8 @@ struct YAMLNode {
         return text.filter { $0 != "_" }.wholeMatch(of: number) != nil
     }
 
-    /// The decimal form of a float that is a whole number, such as `8.589934592e+09`, which Helm writes for large integers.
+    /// The decimal form of a float that is a whole number, such as `8.589934592e+09`, which Helm writes for large
+    /// integers.
     var wholeFloat: String? {
         guard isNumber, let text = plainText?.filter({ $0 != "_" }), !text.lowercased().contains("x"),
             text.contains(where: ".eE".contains), let number = Double(text)

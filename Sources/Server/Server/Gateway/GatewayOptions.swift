@@ -85,7 +85,9 @@ enum GatewayLaunch: Equatable {
     ]
 
     private static let flags =
-        valueFlags.map { Flag($0, kind: .string(), usage: "") } + [Flag("insecure-discovery", kind: .bool, usage: ""), Flag.help]
+        valueFlags.map { Flag($0, kind: .string(), usage: "") } + [
+            Flag("insecure-discovery", kind: .bool, usage: ""), Flag.help,
+        ]
 }
 
 extension GatewayOptions {
@@ -102,7 +104,9 @@ extension GatewayOptions {
         retryMilliseconds = (GoLiteral.duration(delay) ?? 0) / 1_000_000
         guard (1...86_400_000).contains(retryMilliseconds) else {
             throw FlagError(
-                text: "invalid argument \(GoFormat.quoted(delay)) for \"--retry-delay\" flag: not a duration between 1ms and 24h")
+                text:
+                    "invalid argument \(GoFormat.quoted(delay)) for \"--retry-delay\" flag: not a duration between 1ms and 24h"
+            )
         }
     }
 

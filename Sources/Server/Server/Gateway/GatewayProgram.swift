@@ -28,7 +28,8 @@ enum GatewayProgram {
                 try serve(options, environment)
             } catch {
                 ProcessLog.flush()
-                FileOutput.write(next.appended(to: (error as? StartupError)?.reason ?? "\(error)") + "\n", to: STDERR_FILENO)
+                FileOutput.write(
+                    next.appended(to: (error as? StartupError)?.reason ?? "\(error)") + "\n", to: STDERR_FILENO)
             }
             exit(1)
         }
@@ -46,13 +47,16 @@ enum GatewayProgram {
         }
         var configuration = Gateway.Configuration()
         configuration.endpoints = try options.remotes()
-        if let own = configuration.endpoints.first(where: { $0.port == Int(port) && reaches($0.host, listenerOn: listen.host) }) {
+        if let own = configuration.endpoints.first(where: {
+            $0.port == Int(port) && reaches($0.host, listenerOn: listen.host)
+        }) {
             throw StartupError.plain(
                 "endpoint \(HostAndPort.bracketed(own.host)):\(own.port) is the gateway's own address, so each connection would loop. "
                     + "Change --endpoints or --listen-addr")
         }
         configuration.retryDelay = .milliseconds(options.retryMilliseconds)
-        configuration.maxConnections = max(4, Int(clamping: min(HostEnvironment.live.fileDescriptorLimit(), 1 << 20)) / 2 - 50)
+        configuration.maxConnections = max(
+            4, Int(clamping: min(HostEnvironment.live.fileDescriptorLimit(), 1 << 20)) / 2 - 50)
         let settings = configuration
         let gateway = try loop.submit { NIOLoopBound(Gateway(settings, log: log, loop: loop), eventLoop: loop) }.wait()
         do {
@@ -67,13 +71,15 @@ enum GatewayProgram {
         var signal = Signals.wait()
         // The gateway has nothing to reload.
         while signal == SIGHUP { signal = Signals.wait() }
-        Logger(label: "pkg/osutil").notice("received \(signal == SIGINT ? "interrupt" : "terminated") signal, shutting down...")
+        Logger(label: "pkg/osutil").notice(
+            "received \(signal == SIGINT ? "interrupt" : "terminated") signal, shutting down...")
         try loop.submit { gateway.value.close() }.wait()
         ProcessLog.flush()
         Signals.terminateBySignal(signal)
     }
 
-    /// Whether a connection to `host` can arrive at a socket of the same port that is bound to `listener` (CVE-2020-15114).
+    /// Whether a connection to `host` can arrive at a socket of the same port that is bound to `listener`
+    /// (CVE-2020-15114).
     static func reaches(_ host: String, listenerOn listener: String) -> Bool {
         func resolve(_ name: String) -> [String] {
             NameLookup.addresses(of: name).run().map { String($0.trimmingPrefix("::ffff:")) }
@@ -86,7 +92,9 @@ enum GatewayProgram {
     }
 
     /// Drops TLS endpoints whose certificate does not verify, because DNS responses are easy to forge.
-    private static func verifyEndpoints(_ urls: [String], _ options: GatewayOptions, _ log: Logger, on loop: any EventLoop) throws
+    private static func verifyEndpoints(
+        _ urls: [String], _ options: GatewayOptions, _ log: Logger, on loop: any EventLoop
+    ) throws
         -> [String]
     {
         var settings = TLSSettings()

@@ -42,7 +42,8 @@ struct Healer {
             peerURLs.isEmpty
             ? "" : " If no other member is running, start one and then this one again. Otherwise replace this member."
         let step = configuration.healsAutomatically ? NextStep.salvage(directory) : NextStep.findRemedy(directory)
-        throw StartupError.fatal(step.appended(to: "\(reason). This member cannot heal, and stays down: \(obstacles).\(advice)"))
+        throw StartupError.fatal(
+            step.appended(to: "\(reason). This member cannot heal, and stays down: \(obstacles).\(advice)"))
     }
 
     /// - Returns: Nil on success; otherwise what prevented it.
@@ -57,7 +58,8 @@ struct Healer {
         guard isCorrupt else {
             let advice =
                 "check the disk and the memory. To have it replaced anyway, stop this member and move member/tree.db* away"
-            log.warning("\(directory.stateDatabase) matches its state hash when it is read again, so it is kept; \(advice)")
+            log.warning(
+                "\(directory.stateDatabase) matches its state hash when it is read again, so it is kept; \(advice)")
             return nil
         }
         if let obstacle = marker.obstacle {

@@ -34,7 +34,9 @@ final class HealingRestart: Sendable {
                 let obstacle = restart(because: error.description)
                 Logger(label: "healing").error("this member does not repair its log now: \(obstacle)")
             }
-            guard error.isCorruption(inStateOf: directory) else { ServerLifecycle.die(NextStep.describe(error, in: directory)) }
+            guard error.isCorruption(inStateOf: directory) else {
+                ServerLifecycle.die(NextStep.describe(error, in: directory))
+            }
             let obstacle: String
             do throws(StorageError) {
                 try CorruptionMarker(in: directory).create(reason: error.description)
@@ -52,7 +54,9 @@ final class HealingRestart: Sendable {
     private func restart(because reason: String) -> String {
         guard configuration.healsAutomatically else { return "--auto-heal is off" }
         let count = WallClock.monotonic - start > Self.quietNanoseconds ? 0 : earlierRestarts
-        guard count < Self.maxRestarts else { return "it has healed \(count) times in a row; check its disk and memory" }
+        guard count < Self.maxRestarts else {
+            return "it has healed \(count) times in a row; check its disk and memory"
+        }
         Logger(label: "healing").error("\(reason); restarting to heal")
         return process.execute(setting: Self.countVariable, to: "\(count + 1)") + "; it heals at its next start"
     }

@@ -2,7 +2,8 @@ import Repair
 import StateTransfer
 import StorageFiles
 
-/// Looks for a good state: on the leader, on any other member, in this member's own files, and then on the members again.
+/// Looks for a good state: on the leader, on any other member, in this member's own files, and then on the members
+/// again.
 struct ReplacementSearch {
     typealias Found = (replacement: StateRepair.Replacement, source: String)
 
@@ -13,7 +14,8 @@ struct ReplacementSearch {
     private var failures: [String: String] = [:]
     /// The start of the search, or the last time that a peer was serving another member.
     private var waitingSince = ContinuousClock.now
-    /// Doubles with each snapshot that was downloaded without success, since an idle peer would send the same one again.
+    /// Doubles with each snapshot that was downloaded without success, since an idle peer would send the same one
+    /// again.
     private var pauseMilliseconds = 500
 
     init(_ repair: StateRepair, peers: [String], client: PeerClient) {
@@ -75,7 +77,8 @@ struct ReplacementSearch {
             if error.isCorruption { try? client.wait { try await download.reportCorruption(as: identity) } }
             throw error
         }
-        let source = "a snapshot of the \(isLeaderOnly ? "leader" : "member") at \(url), at index \(manifest.applied.index)"
+        let source =
+            "a snapshot of the \(isLeaderOnly ? "leader" : "member") at \(url), at index \(manifest.applied.index)"
         return (try repair.accept(manifest), source)
     }
 

@@ -31,7 +31,7 @@ final class SnapshotDownload: Sendable {
     init(from url: String, client: PeerClient) {
         self.url = url
         self.client = client
-     }
+    }
 
     /// Writes the snapshot, unverified, to a new file.
     func run(as identity: Identity, isLeaderOnly: Bool, to path: String) async throws {
@@ -59,7 +59,8 @@ final class SnapshotDownload: Sendable {
             method: "GET", url: try HTTPURL(parsing: url).with(target: HealingSnapshotEndpoint.path),
             deadlines: HTTPClientDeadlines(connect: .seconds(client.timeoutSeconds)))
         request.headers.append(
-            HealingSnapshotEndpoint.callerField, HealingSnapshotEndpoint.caller(identity.cluster.value, identity.member.value))
+            HealingSnapshotEndpoint.callerField,
+            HealingSnapshotEndpoint.caller(identity.cluster.value, identity.member.value))
         return request
     }
 
@@ -77,7 +78,9 @@ final class SnapshotDownload: Sendable {
                 throw StorageError.diskFull("the snapshot needs \(size >> 20) MiB in \(directory)")
             }
             let file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-            guard file >= 0 else { throw StorageError.failed("cannot create \(path): \(FileOperations.errorText(errno))") }
+            guard file >= 0 else {
+                throw StorageError.failed("cannot create \(path): \(FileOperations.errorText(errno))")
+            }
             defer { close(file) }
             for try await chunk in body {
                 try FileOperations.writeAll(chunk[...], to: file, name: path)

@@ -53,7 +53,8 @@ final class Certificates: Sendable {
             return try TLSPolicy(settings)
         } catch {
             if isNeeded { throw error }
-            Logger(label: "embed").warning("ignoring the client certificate files, because no client URL uses TLS: \(error)")
+            Logger(label: "embed").warning(
+                "ignoring the client certificate files, because no client URL uses TLS: \(error)")
             return nil
         }
     }
@@ -68,7 +69,9 @@ final class Certificates: Sendable {
         _ kind: String, for urls: [EndpointURL], _ configuration: ServerConfiguration
     ) throws(TLSError) -> (String?, String?) {
         guard urls.contains(where: \.scheme.isEncrypted) else { return (nil, nil) }
-        let hosts = urls.filter(\.scheme.isEncrypted).map { $0.scheme.isSocketFile || $0.host.isEmpty ? "localhost" : $0.host }
+        let hosts = urls.filter(\.scheme.isEncrypted).map {
+            $0.scheme.isSocketFile || $0.host.isEmpty ? "localhost" : $0.host
+        }
         let paths = try AutoCertificate.ensure(
             in: "\(configuration.dataDirectory)/fixtures/\(kind)", hosts: hosts, years: configuration.autoTLSYears)
         return (paths.certificate, paths.key)
@@ -104,7 +107,9 @@ final class Certificates: Sendable {
         if let description = outcome.renewed {
             log.notice("new \(name) certificates are used for new connections: \(description)")
         }
-        if let reason = outcome.failure { log.error("new \(name) certificates cannot be used, the old ones are kept: \(reason)") }
+        if let reason = outcome.failure {
+            log.error("new \(name) certificates cannot be used, the old ones are kept: \(reason)")
+        }
     }
 
     private func warnAboutExpiry() {

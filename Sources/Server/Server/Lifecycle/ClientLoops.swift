@@ -95,7 +95,8 @@ struct ClientLoops: Sendable {
         return EventLoopFuture.andAllComplete(runs, on: replicaLoop)
     }
 
-    /// Lets the probes report the state of a replica that may not be ready yet. Called on the replica's loop, any number of times.
+    /// Lets the probes report the state of a replica that may not be ready yet. Called on the replica's loop, any
+    /// number of times.
     func attach(_ service: ReplicaService) throws(StorageError) {
         if isAttached.value { return }
         isAttached.value = true

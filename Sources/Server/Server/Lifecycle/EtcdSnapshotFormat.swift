@@ -27,7 +27,8 @@ struct EtcdSnapshotFormat: SnapshotFormat {
         // Both files are on the data volume, and must not take the space that writes need.
         let needed = StateCopy.freeBytesNeeded(toCopy: 2 * Int(backup.size))
         guard FileOperations.freeBytes(directory) ?? .max >= needed else {
-            throw .diskFull("etcd's format needs \(needed) more bytes; run `etcliteutl export` to write it to another disk")
+            throw .diskFull(
+                "etcd's format needs \(needed) more bytes; run `etcliteutl export` to write it to another disk")
         }
         let input = directory + "/backup"
         let output = directory + "/backup.etcd"

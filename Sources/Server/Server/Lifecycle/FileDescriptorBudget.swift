@@ -12,8 +12,8 @@ struct FileDescriptorBudget: Equatable {
     /// - Parameter limit: The process's descriptor limit. The server does not start with 150 or fewer.
     init(limit: UInt64) {
         let limit = Int(clamping: limit)
-        // Reserved for files, outgoing connections, one snapshot in each direction and a backup: about 30 in a cluster of three,
-        // plus three for each further member. etcd reserves 150 for these and the peers together.
+        // Reserved for files, outgoing connections, one snapshot in each direction and a backup: about 30 in a cluster
+        // of three, plus three for each further member. etcd reserves 150 for these and the peers together.
         let reserved = min(max(limit / 3, 60), 150)
         peers = min(max(limit / 8, 20), 1024)
         metrics = min(max(limit / 32, 5), 256)
@@ -30,10 +30,12 @@ struct FileDescriptorBudget: Equatable {
         self.peers = peers
         self.metrics = metrics
         self.clients = clients
-     }
+    }
 
     /// The number of connections to members that a proxy may open in addition to its client connections.
-    static func maxUpstreamConnections(limit: UInt64, clients: Int) -> Int { max(Int(clamping: limit) - clients - 100, 4) }
+    static func maxUpstreamConnections(limit: UInt64, clients: Int) -> Int {
+        max(Int(clamping: limit) - clients - 100, 4)
+    }
 
     /// Raises the soft limit to the hard limit. A failure is ignored.
     static func raiseLimit() {

@@ -23,7 +23,8 @@ extension Listener {
                 "rejected connection on \(endpoint) endpoint",
                 ["remote-addr": "\(address)", "server-name": "", "error": "\(reason)", "suppressed": others])
             log.log(
-                .warning, entry, classic: "rejected connection from \"\(address)\" (error \"\(reason)\", ServerName \"\")\(more)")
+                .warning, entry,
+                classic: "rejected connection from \"\(address)\" (error \"\(reason)\", ServerName \"\")\(more)")
         }
     }
 }

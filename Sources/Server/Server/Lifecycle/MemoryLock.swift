@@ -17,6 +17,7 @@ enum MemoryLock {
         guard setrlimit(resource, &limit) != 0 || mlockall(MCL_CURRENT | MCL_FUTURE | onFault) != 0 else { return }
         let reason = FileOperations.errorText(errno)
         Logger(label: "etcdmain").warning(
-            "--memory-mlock has no effect: \(reason). Set LimitMEMLOCK=infinity in the systemd unit, or grant CAP_IPC_LOCK")
+            "--memory-mlock has no effect: \(reason). Set LimitMEMLOCK=infinity in the systemd unit, or grant CAP_IPC_LOCK"
+        )
     }
 }

@@ -11,7 +11,7 @@ struct NextStep {
     init(_ purpose: String, run command: String) {
         self.purpose = purpose
         self.command = command
-     }
+    }
 
     /// Leaves a message alone that ends with a more specific command already.
     func appended(to message: String) -> String {
@@ -27,7 +27,8 @@ struct NextStep {
             run: "etcliteutl salvage \(quoted(directory.path)) --into \(quoted(directory.path + ".salvaged"))")
     }
 
-    /// For corruption that the member has not tried to heal. `check` recommends salvage only if replay cannot avoid the loss.
+    /// For corruption that the member has not tried to heal. `check` recommends salvage only if replay cannot avoid the
+    /// loss.
     static func findRemedy(_ directory: DataDirectory) -> NextStep {
         NextStep("For the remedy", run: "etcliteutl verify \(quoted(directory.path))")
     }
@@ -37,7 +38,9 @@ struct NextStep {
     }
 
     static func findListener(port: UInt16?, socket: String?) -> NextStep {
-        NextStep("To see what listens there", run: socket.map { "ss -lxp src \(quoted($0))" } ?? "ss -ltnp sport = :\(port ?? 0)")
+        NextStep(
+            "To see what listens there",
+            run: socket.map { "ss -lxp src \(quoted($0))" } ?? "ss -ltnp sport = :\(port ?? 0)")
     }
 
     static func removeMember(_ id: String) -> NextStep {
@@ -46,7 +49,8 @@ struct NextStep {
 
     static func moveAside(_ directory: DataDirectory) -> NextStep {
         NextStep(
-            "Before adding this member again", run: "mv \(quoted(directory.path)) \(quoted(directory.path + ".removed"))")
+            "Before adding this member again",
+            run: "mv \(quoted(directory.path)) \(quoted(directory.path + ".removed"))")
     }
 
     /// The message for a storage error that ends the server.

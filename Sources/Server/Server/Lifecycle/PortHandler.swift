@@ -15,7 +15,8 @@ final class PortHandler: HTTPResponder {
 
     /// The handler for `--listen-client-urls` while `--listen-client-http-urls` is set.
     ///
-    /// etcd then serves only gRPC there. The routes below `/etclite/` stay, because `etclitectl` calls them at its gRPC endpoints.
+    /// etcd then serves only gRPC there. The routes below `/etclite/` stay, because `etclitectl` calls them at its gRPC
+    /// endpoints.
     static func grpcOnly(_ clients: ClientRouter) -> PortHandler {
         PortHandler { request, exchange in
             if request.target.hasPrefix("/etclite/") { return clients.respond(to: request, on: exchange) }
@@ -27,7 +28,8 @@ final class PortHandler: HTTPResponder {
 
 /// Queues requests on the peer port until its handler is ready, for at most the request timeout.
 ///
-/// The port is bound early, so that an address conflict is detected before any data is written. Confined to the event loop.
+/// The port is bound early, so that an address conflict is detected before any data is written. Confined to the event
+/// loop.
 final class ReadyGate: HTTPResponder {
     private var inner: (any HTTPResponder)?
     private let queue: StartupQueue

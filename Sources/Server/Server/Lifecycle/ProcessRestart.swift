@@ -11,7 +11,8 @@ final class ProcessRestart: Sendable {
     private let environment: [String: String]
     private let isStopping = Atomic<Bool>(false)
 
-    /// Tells the next start to set the data directory aside, and holds the ID of its member. No later start inherits it.
+    /// Tells the next start to set the data directory aside, and holds the ID of its member. No later start inherits
+    /// it.
     static let setAsideVariable = "ETCLITE_SET_ASIDE"
     private static let nameVariable = "ETCLITE_PROCESS_NAME"
 
@@ -41,17 +42,21 @@ final class ProcessRestart: Sendable {
         defer { for text in argv + envp { free(text) } }
         Self.closeSocketsOnExec()
         guard !isStopping.load(ordering: .relaxed) else { return "it is shutting down" }
-        // The signal mask is inherited, so a signal that arrives meanwhile stays pending. The link also leads to a program that
-        // an upgrade has replaced.
+        // The signal mask is inherited, so a signal that arrives meanwhile stays pending. The link also leads to a
+        // program that an upgrade has replaced.
         execve("/proc/self/exe", argv, envp)
         return "cannot execute /proc/self/exe: \(FileOperations.errorText(errno))"
     }
 
-    /// SwiftNIO leaves its descriptors open across `exec`. Files and pipes are either ours and marked, or named by a flag.
+    /// SwiftNIO leaves its descriptors open across `exec`. Files and pipes are either ours and marked, or named by a
+    /// flag.
     private static func closeSocketsOnExec() {
-        for descriptor in FileOperations.names(in: "/proc/self/fd").compactMap({ Int32($0) }) where descriptor > STDERR_FILENO {
+        for descriptor in FileOperations.names(in: "/proc/self/fd").compactMap({ Int32($0) })
+        where descriptor > STDERR_FILENO {
             var status = stat()
-            guard fstat(descriptor, &status) == 0, ![S_IFREG, S_IFIFO].contains(status.st_mode & S_IFMT) else { continue }
+            guard fstat(descriptor, &status) == 0, ![S_IFREG, S_IFIFO].contains(status.st_mode & S_IFMT) else {
+                continue
+            }
             _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
         }
     }

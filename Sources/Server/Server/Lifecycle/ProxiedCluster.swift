@@ -35,7 +35,9 @@ final class ProxiedCluster: Sendable {
                 savePeers(cluster.members.flatMap(\.peerURLs).sorted(), replacing: peers)
                 return cluster.members.flatMap { $0.clientURLs ?? [] }.sorted()
             } catch {
-                if !wasUnreachable { log.warning("could not get cluster response from \(url): Get \"\(url)/members\": \(error)") }
+                if !wasUnreachable {
+                    log.warning("could not get cluster response from \(url): Get \"\(url)/members\": \(error)")
+                }
             }
         }
         // Log once per outage, not on every attempt.
@@ -78,8 +80,8 @@ struct ProxyClusterFile: Sendable {
 
     /// Returns nil if the file does not exist yet.
     ///
-    /// - Throws: `StartupError` if the file is unreadable. Ignoring it could connect the proxy to a different cluster than
-    ///   before.
+    /// - Throws: `StartupError` if the file is unreadable. Ignoring it could connect the proxy to a different cluster
+    ///   than before.
     func read() throws(StartupError) -> [String]? {
         switch HostEnvironment.live.readFile(path) {
         case .text(let text):
@@ -97,6 +99,7 @@ struct ProxyClusterFile: Sendable {
     func write(_ peers: [String]) throws {
         let encoder = JSONEncoder()
         encoder.outputFormatting = .withoutEscapingSlashes
-        try FileOperations.replace(path, with: String(decoding: try encoder.encode(Content(PeerURLs: peers)), as: UTF8.self))
+        try FileOperations.replace(
+            path, with: String(decoding: try encoder.encode(Content(PeerURLs: peers)), as: UTF8.self))
     }
 }

@@ -29,8 +29,8 @@ import V3API
 
 /// Starts the server's components in order and stops them in reverse order.
 ///
-/// `@unchecked Sendable`: the main thread calls `start` and then `stop`; state that belongs to the event loop is accessed only
-/// there.
+/// `@unchecked Sendable`: the main thread calls `start` and then `stop`; state that belongs to the event loop is
+/// accessed only there.
 final class ServerLifecycle: @unchecked Sendable {
     let configuration: ServerConfiguration
     private let environment: [String: String]
@@ -81,9 +81,12 @@ final class ServerLifecycle: @unchecked Sendable {
         }
     }
 
-    private func notifySystemd(_ text: String) { SystemNotification.send(text, socketPath: environment["NOTIFY_SOCKET"]) }
+    private func notifySystemd(_ text: String) {
+        SystemNotification.send(text, socketPath: environment["NOTIFY_SOCKET"])
+    }
 
-    /// Returns once the ports are bound and the data directory is open. Clients are served only after the member is published.
+    /// Returns once the ports are bound and the data directory is open. Clients are served only after the member is
+    /// published.
     ///
     /// With `--auto-join`, it also waits until the cluster is established.
     func start() {
@@ -93,7 +96,8 @@ final class ServerLifecycle: @unchecked Sendable {
             try directory.requireSupportedFormat()
             if configuration.joinsAutomatically, let member = environment[ProcessRestart.setAsideVariable] {
                 let path = try directory.setAside(as: member)
-                Logger(label: "auto-join").warning("moved the files of member \(member) to \(path); remove that when convenient")
+                Logger(label: "auto-join").warning(
+                    "moved the files of member \(member) to \(path); remove that when convenient")
             }
             jwtProvider = try configuration.tokens.makeProvider()
             let certificates = try Certificates(configuration)
@@ -107,17 +111,19 @@ final class ServerLifecycle: @unchecked Sendable {
                     listen: { self.peerListener?.secondaryProtocol = $0 })
             }
             if !directory.isInitialised, imported == nil {
-                // Discover before writing anything: a process that falls back to a proxy must not leave a member directory
-                // behind.
+                // Discover before writing anything: a process that falls back to a proxy must not leave a member
+                // directory behind.
                 do {
                     try discover()
-                } catch DiscoveryError.clusterIsFull(let initialMembers) where configuration.discovery.fallsBackToProxy {
+                } catch DiscoveryError.clusterIsFull(let initialMembers) where configuration.discovery.fallsBackToProxy
+                {
                     Logger(label: "etcdmain").notice("discovery cluster full, falling back to proxy")
                     try loop.submit { self.peerListener.take()?.close() }.wait()
                     return try becomeProxy(clients, of: ServerConfiguration.cluster(of: initialMembers).peerURLs)
                 }
             }
-            // Only a new member is rejected, to catch a wrong flag. For an existing one, the archiver reports the failure.
+            // Only a new member is rejected, to catch a wrong flag. For an existing one, the archiver reports the
+            // failure.
             if !directory.isInitialised, imported == nil, let archive = configuration.history.archiveDirectory,
                 !archive.hasPrefix(configuration.dataDirectory + "/")
             {
@@ -178,13 +184,16 @@ final class ServerLifecycle: @unchecked Sendable {
         if loopCount > 1 { embed.info("serving client connections on \(loopCount) threads (--io-threads)") }
         var limit = HostEnvironment.live.fileDescriptorLimit()
         limit -= min(limit, UInt64(loopCount * ClientLoops.descriptorsPerLoop))
-        let descriptors = configuration.isProxy ? FileDescriptorBudget.forProxy(limit: limit) : FileDescriptorBudget(limit: limit)
+        let descriptors =
+            configuration.isProxy ? FileDescriptorBudget.forProxy(limit: limit) : FileDescriptorBudget(limit: limit)
         if !configuration.isProxy, !configuration.listenPeerURLs.isEmpty {
             var limits = limits(maxConnections: descriptors.peers)
-            limits.handshakeTimeoutSeconds = max(limits.handshakeTimeoutSeconds, configuration.peerLimits.handshakeTimeoutSeconds)
+            limits.handshakeTimeoutSeconds = max(
+                limits.handshakeTimeoutSeconds, configuration.peerLimits.handshakeTimeoutSeconds)
             let listener = try loop.submit { [loop, limits, memory = configuration.memory] in
                 let listener = Listener(
-                    responder: self.peerGate, limits: limits, loop: loop, budget: MemoryBudget(maxBytes: memory.peerBytes))
+                    responder: self.peerGate, limits: limits, loop: loop,
+                    budget: MemoryBudget(maxBytes: memory.peerBytes))
                 listener.logRejectedHandshakes(endpoint: "peer")
                 listener.secondaryProtocol = PeerLinks.unavailable
                 self.peerListener = listener
@@ -268,7 +277,9 @@ final class ServerLifecycle: @unchecked Sendable {
         try bind(listeners[0], to: urls, certificates?.clients, isPeerPort: false)
     }
 
-    private func bind(_ listener: NIOLoopBound<Listener>, to urls: [EndpointURL], _ policy: TLSPolicy?, isPeerPort: Bool) throws {
+    private func bind(
+        _ listener: NIOLoopBound<Listener>, to urls: [EndpointURL], _ policy: TLSPolicy?, isPeerPort: Bool
+    ) throws {
         for (url, urls) in groupByAddress(urls) {
             do {
                 let security = certificates?.security(of: urls, policy) ?? .plaintext
@@ -276,7 +287,8 @@ final class ServerLifecycle: @unchecked Sendable {
             } catch {
                 let reason = (error as? IOError).map { FileOperations.errorText($0.errnoCode) } ?? "\(error)"
                 let message = "listen \(url.scheme.isSocketFile ? "unix" : "tcp") \(url.hostAndPort): bind: \(reason)"
-                throw StartupError.fatal(NextStep.findListener(port: url.port, socket: url.socketPath).appended(to: message))
+                throw StartupError.fatal(
+                    NextStep.findListener(port: url.port, socket: url.socketPath).appended(to: message))
             }
             if isPeerPort { lifecycleLog.servingPeers(on: url) }
         }
@@ -286,7 +298,8 @@ final class ServerLifecycle: @unchecked Sendable {
     private func groupByAddress(_ urls: [EndpointURL]) -> [(EndpointURL, [EndpointURL])] {
         var addresses: [(EndpointURL, [EndpointURL])] = []
         for url in urls {
-            if url.port != 0 || url.scheme.isSocketFile, let index = addresses.firstIndex(where: { $0.0.address == url.address })
+            if url.port != 0 || url.scheme.isSocketFile,
+                let index = addresses.firstIndex(where: { $0.0.address == url.address })
             {
                 addresses[index].1.append(url)
             } else {
@@ -331,7 +344,8 @@ final class ServerLifecycle: @unchecked Sendable {
         func open() throws(StorageError) -> ReplicaService {
             try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
                 try ReplicaService.open(
-                    directory, settings, history: configuration.history, on: loop, peerTLS: certificates?.peers ?? .system,
+                    directory, settings, history: configuration.history, on: loop,
+                    peerTLS: certificates?.peers ?? .system,
                     peerLimits: configuration.peerLimits,
                     scrubber: scrubber, importID: importVote?.source?.importID ?? 0, logEvent: { log.write($0) },
                     logPeerEvent: { log.write($0) }, fail: { self.restart.fail($0) },
@@ -365,7 +379,9 @@ final class ServerLifecycle: @unchecked Sendable {
             self.peerGate.open(self.joinEndpoint ?? handler)
             try clients.attach(service)
         }.wait()
-        do { try EtcdMarker.create(in: directory.member) } catch { embed.warning("\(error); the next start tries again") }
+        do { try EtcdMarker.create(in: directory.member) } catch {
+            embed.warning("\(error); the next start tries again")
+        }
         if stage != .established { try completeFounding(service) }
         loop.execute {
             self.isEstablished = true
@@ -428,7 +444,8 @@ final class ServerLifecycle: @unchecked Sendable {
             try FoundingStage.established.record(in: directory)
         }
         let stage = FoundingStage(of: directory)
-        guard stage == .established || configuration.joinsAutomatically && listed.peerURLs[configuration.name] != nil else {
+        guard stage == .established || configuration.joinsAutomatically && listed.peerURLs[configuration.name] != nil
+        else {
             throw StartupError.fatal(
                 "the cluster of \(directory.path) is still being founded. Start with --auto-join and an --initial-cluster that "
                     + "names all members, or with --force-new-cluster to make it a cluster of this member alone")
@@ -450,11 +467,13 @@ final class ServerLifecycle: @unchecked Sendable {
 
     /// - Returns: Only if there is no restart, with the reason.
     private func restartAsNewcomer(formerly member: UInt64, because reason: String) -> String {
-        Logger(label: "auto-join").warning("\(reason); this member sets its files aside, and starts again as an empty one")
+        Logger(label: "auto-join").warning(
+            "\(reason); this member sets its files aside, and starts again as an empty one")
         return process.execute(setting: ProcessRestart.setAsideVariable, to: MemberIdentity.text(member))
     }
 
-    /// Stops after the cluster has removed this member, which may then return with `--auto-join`. Called on the event loop.
+    /// Stops after the cluster has removed this member, which may then return with `--auto-join`. Called on the event
+    /// loop.
     private func handleRemoval() {
         guard let replica else { preconditionFailure("the member was removed before its replica started") }
         let status = replica.status
@@ -517,8 +536,8 @@ final class ServerLifecycle: @unchecked Sendable {
     private func notifyReady() {
         isReady.store(true, ordering: .relaxed)
         notifySystemd("READY=1")
-        // Start the watchdog only now: systemd does not expect pings earlier, and if it reads slowly they could crowd out
-        // READY=1.
+        // Start the watchdog only now: systemd does not expect pings earlier, and if it reads slowly they could crowd
+        // out READY=1.
         Watchdog.start(environment, on: loop)
     }
 
@@ -531,7 +550,9 @@ final class ServerLifecycle: @unchecked Sendable {
         api.loopTurns = loopTurns
         api.scrubber = scrubber
         api.setLogLevel = { LogThreshold.set(named: $0) }
-        if configuration.sendsEtcdSnapshots { api.v3.snapshotFormat = EtcdSnapshotFormat(directory: directory.transfer) }
+        if configuration.sendsEtcdSnapshots {
+            api.v3.snapshotFormat = EtcdSnapshotFormat(directory: directory.transfer)
+        }
         return api
     }
 
@@ -539,15 +560,17 @@ final class ServerLifecycle: @unchecked Sendable {
     ///
     /// - Parameter read: Reads the current configuration. Logs the error and returns nil if that fails.
     func reload(_ read: () -> ServerConfiguration?) {
-        // For `Type=notify-reload` (sd_notify(3)); other types ignore it. A server that is still starting must not report READY
-        // after a reload.
+        // For `Type=notify-reload` (sd_notify(3)); other types ignore it. A server that is still starting must not
+        // report READY after a reload.
         let isReady = isReady.load(ordering: .relaxed)
         if isReady { notifySystemd("RELOADING=1\nMONOTONIC_USEC=\(WallClock.monotonic.nanoseconds / 1000)") }
         let log = Logger(label: "etcdmain")
         log.notice("received hangup signal, reloading...")
         // Lines logged so far belong in the old file.
         ProcessLog.flush()
-        for problem in ProcessLog.reopen() { log.error("cannot reopen the log, continuing in the old file: \(problem)") }
+        for problem in ProcessLog.reopen() {
+            log.error("cannot reopen the log, continuing in the old file: \(problem)")
+        }
         if let level = read()?.logLevel, level != LogThreshold.current {
             LogThreshold.current = level
             log.notice("log level = \(level)")
@@ -598,8 +621,8 @@ final class ServerLifecycle: @unchecked Sendable {
     }
 }
 
-/// Proxy mode: the process forwards requests to a cluster, either from startup or as a fallback when the discovered cluster is
-/// full.
+/// Proxy mode: the process forwards requests to a cluster, either from startup or as a fallback when the discovered
+/// cluster is full.
 extension ServerLifecycle {
     /// Returns the peer URLs to query for the member list: from the cluster file, else from discovery, DNS or
     /// `--initial-cluster`.
@@ -609,14 +632,17 @@ extension ServerLifecycle {
         let file = ProxyClusterFile(configuration.dataDirectory)
         if let peers = try file.read() {
             for (flag, source) in [
-                (configuration.discovery.token ?? "", "discovery token"), (configuration.discovery.domain, "DNS SRV discovery"),
+                (configuration.discovery.token ?? "", "discovery token"),
+                (configuration.discovery.domain, "DNS SRV discovery"),
             ]
             where !flag.isEmpty {
                 log.warning(
                     "\(source) ignored since the proxy has already been initialized. Valid cluster file found at \(GoFormat.quoted(file.path))"
                 )
             }
-            log.info("proxy: using peer urls [\(peers.joined(separator: " "))] from cluster file \(GoFormat.quoted(file.path))")
+            log.info(
+                "proxy: using peer urls [\(peers.joined(separator: " "))] from cluster file \(GoFormat.quoted(file.path))"
+            )
             return peers
         }
         let peers: [String]
@@ -662,13 +688,14 @@ extension ServerLifecycle {
             )
         }
         for url in configuration.listenClientURLs {
-            Logger(label: "etcdmain").info("v2 proxy started listening on client requests on \(GoFormat.quoted(url.text))")
+            Logger(label: "etcdmain").info(
+                "v2 proxy started listening on client requests on \(GoFormat.quoted(url.text))")
         }
         notifyReady()
     }
 
-    /// The TLS policy for connections to members: the client certificate if there is one, else the peer certificate. With
-    /// `--auto-tls` the members' certificates are self-signed, so they are not verified.
+    /// The TLS policy for connections to members: the client certificate if there is one, else the peer certificate.
+    /// With `--auto-tls` the members' certificates are self-signed, so they are not verified.
     private func upstreamTLSPolicy() throws(TLSError) -> TLSPolicy {
         guard configuration.clientAutoTLS else { return certificates?.clients ?? certificates?.peers ?? .system }
         var settings = configuration.clientTLS

@@ -34,8 +34,8 @@ enum SystemNotification {
     }
 }
 
-/// Sends keep-alive pings to systemd, which restarts the process after `WATCHDOG_USEC` without one (sd_watchdog_enabled(3)). The
-/// event loop sends them, so that a stalled loop is detected.
+/// Sends keep-alive pings to systemd, which restarts the process after `WATCHDOG_USEC` without one
+/// (sd_watchdog_enabled(3)). The event loop sends them, so that a stalled loop is detected.
 enum Watchdog {
     /// The watchdog timeout in microseconds; nil if the watchdog is not enabled for this process.
     static func microseconds(_ environment: [String: String]) -> Int64? {
@@ -48,7 +48,8 @@ enum Watchdog {
     static func reportHealing(_ environment: [String: String], on loop: any EventLoop) -> RepeatedTask {
         let delay = TimeAmount.microseconds(max(min(microseconds(environment) ?? .max, 20_000_000) / 2, 1000))
         return loop.scheduleRepeatedTask(initialDelay: .zero, delay: delay) { _ in
-            SystemNotification.send("WATCHDOG=1\nEXTEND_TIMEOUT_USEC=90000000", socketPath: environment["NOTIFY_SOCKET"])
+            SystemNotification.send(
+                "WATCHDOG=1\nEXTEND_TIMEOUT_USEC=90000000", socketPath: environment["NOTIFY_SOCKET"])
         }
     }
 

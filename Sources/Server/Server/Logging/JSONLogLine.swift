@@ -13,7 +13,8 @@ struct JSONLogLine {
 
     /// One JSON object and a newline.
     var json: [UInt8] {
-        let head = ZapEntry("", ["level": levelName, "ts": timestamp, "logger": label, "caller": caller, "msg": message])
+        let head = ZapEntry(
+            "", ["level": levelName, "ts": timestamp, "logger": label, "caller": caller, "msg": message])
         return Array("{\(head.jsonMembers)\(entry.fields.isEmpty ? "" : ",")\(entry.jsonMembers)}\n".utf8)
     }
 

@@ -1,7 +1,8 @@
 import Glibc
 import Logging
 
-/// The native protocol of systemd's journal (https://systemd.io/JOURNAL_NATIVE_PROTOCOL): one datagram for each log line.
+/// The native protocol of systemd's journal (https://systemd.io/JOURNAL_NATIVE_PROTOCOL): one datagram for each log
+/// line.
 enum Journal {
     /// - Returns: A socket to which each `write` sends one datagram; nil if there is no journal.
     static func connect(path: String = "/run/systemd/journal/socket") -> Int32? { SystemNotification.connect(to: path) }
@@ -19,5 +20,6 @@ enum Journal {
         return Array("PRIORITY=\(priority)\nSYSLOG_IDENTIFIER=\(identifier)\nMESSAGE=".utf8) + line
     }
 
-    private static let identifier = CommandLine.arguments.first?.split(separator: "/").last.map(String.init) ?? "etclite"
+    private static let identifier =
+        CommandLine.arguments.first?.split(separator: "/").last.map(String.init) ?? "etclite"
 }

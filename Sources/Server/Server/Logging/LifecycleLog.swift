@@ -13,7 +13,8 @@ struct LifecycleLog {
             "starting an etcd server",
             [
                 "etcd-version": configuration.etcdVersion, "etclite-version": BuildVersion.etclite,
-                "member-initialized": isInitialised, "name": configuration.name, "data-dir": configuration.dataDirectory,
+                "member-initialized": isInitialised, "name": configuration.name,
+                "data-dir": configuration.dataDirectory,
                 "member-dir": configuration.memberDirectory, "force-new-cluster": configuration.forceNewCluster,
                 "heartbeat-interval": Duration.milliseconds(configuration.heartbeatMilliseconds),
                 "election-timeout": Duration.milliseconds(configuration.electionMilliseconds),
@@ -31,8 +32,11 @@ struct LifecycleLog {
 
     /// The member's files are open, and it may still have to wait for a quorum.
     func opened(member: UInt64) {
-        embed.log(.info, withURLs(ZapEntry("now serving peer/client/metrics", ["local-member-id": GoFormat.hex(member)])))
-        for url in configuration.listenMetricsURLs { embed.log(.info, ZapEntry("serving metrics", ["address": url.text])) }
+        embed.log(
+            .info, withURLs(ZapEntry("now serving peer/client/metrics", ["local-member-id": GoFormat.hex(member)])))
+        for url in configuration.listenMetricsURLs {
+            embed.log(.info, ZapEntry("serving metrics", ["address": url.text]))
+        }
     }
 
     func ready() {
@@ -40,7 +44,8 @@ struct LifecycleLog {
         for url in configuration.listenClientURLs {
             let address = url.hostAndPort
             let isEncrypted = url.scheme.isEncrypted
-            let message = "serving client traffic " + (isEncrypted ? "securely" : "insecurely; this is strongly discouraged!")
+            let message =
+                "serving client traffic " + (isEncrypted ? "securely" : "insecurely; this is strongly discouraged!")
             embed.log(
                 isEncrypted ? .info : .notice, ZapEntry(message, ["traffic": "grpc+http", "address": address]),
                 classic: isEncrypted

@@ -17,7 +17,8 @@ package enum LogFormat: String, Sendable {
     ///   - caller: The source file and line.
     ///   - time: Nanoseconds since 1970 UTC.
     package func bytes(
-        level: Logger.Level, label: String, _ entry: ZapEntry, caller: String = #fileID, time: Int64 = WallClock.systemTime
+        level: Logger.Level, label: String, _ entry: ZapEntry, caller: String = #fileID,
+        time: Int64 = WallClock.systemTime
     ) -> [UInt8] {
         let line = JSONLogLine(level: level, label: label, entry: entry, caller: caller, time: time)
         return switch self {
@@ -70,7 +71,9 @@ package struct LineLogHandler: LogHandler {
     }
 
     private func entries(_ message: String, _ metadata: Logger.Metadata) -> [ZapEntry] {
-        if case .stringConvertible(let value)? = metadata[StructuredEvent.metadataKey], let event = value as? StructuredEvent {
+        if case .stringConvertible(let value)? = metadata[StructuredEvent.metadataKey],
+            let event = value as? StructuredEvent
+        {
             return format == .text ? event.textLines.map { ZapEntry($0) } : [event.entry]
         }
         var entry = ZapEntry(message)
@@ -105,7 +108,8 @@ extension Logger {
         let textLines = classic.map { isAwaited ? [$0, entry.description] : [$0] } ?? [entry.description]
         let event = StructuredEvent(entry: entry, textLines: textLines)
         log(
-            level: level, "\(entry.message)", metadata: [StructuredEvent.metadataKey: .stringConvertible(event)], file: file,
+            level: level, "\(entry.message)", metadata: [StructuredEvent.metadataKey: .stringConvertible(event)],
+            file: file,
             line: line)
     }
 }

@@ -5,8 +5,9 @@ import Synchronization
 
 /// Writes lines to a file descriptor on a dedicated thread, so that callers never block, whatever the reader does.
 ///
-/// Lines keep their order. When the buffer is full they are dropped, and a line with their count is written in their place once
-/// there is space again. Lines that fail to be written (a full disk, a broken pipe) are counted the same way.
+/// Lines keep their order. When the buffer is full they are dropped, and a line with their count is written in their
+/// place once there is space again. Lines that fail to be written (a full disk, a broken pipe) are counted the same
+/// way.
 package final class LineWriter: Sendable {
     private struct Item {
         /// Empty when the item only reports `dropped`.
@@ -21,7 +22,8 @@ package final class LineWriter: Sendable {
         var bytes = 0
         /// Lines dropped after the last item.
         var dropped = 0
-        /// Once set, lines are dropped until the buffer is half empty. This avoids alternating between lines and drop reports.
+        /// Once set, lines are dropped until the buffer is half empty. This avoids alternating between lines and drop
+        /// reports.
         var isFull = false
         /// The number of lines enqueued. `done` counts those that have been written or have failed.
         var accepted: UInt64 = 0
@@ -62,7 +64,8 @@ package final class LineWriter: Sendable {
     ///
     /// - Parameters:
     ///   - line: The line, including its newline.
-    ///   - isLast: The line reports a fatal error. It is enqueued even if the buffer is full, and later lines are discarded.
+    ///   - isLast: The line reports a fatal error. It is enqueued even if the buffer is full, and later lines are
+    ///     discarded.
     package func write(_ line: [UInt8], isLast: Bool = false) {
         let needsWake = queue.withLock { queue in
             // Other threads may still log after the fatal line.
@@ -90,7 +93,11 @@ package final class LineWriter: Sendable {
     package func flush(milliseconds: Int) -> Bool {
         let finished = DispatchSemaphore(value: 0)
         queue.withLock { queue in
-            if queue.done == queue.accepted { finished.signal() } else { queue.flushes.append((queue.accepted, finished)) }
+            if queue.done == queue.accepted {
+                finished.signal()
+            } else {
+                queue.flushes.append((queue.accepted, finished))
+            }
         }
         defer { queue.withLock { $0.flushes.removeAll { $0.finished === finished } } }
         return finished.wait(timeout: .now() + .milliseconds(milliseconds)) == .success
@@ -142,8 +149,8 @@ package final class LineWriter: Sendable {
             if !line.isEmpty, !write(line) { dropped += 1 }
         }
 
-        /// Errors are not reported, because the log itself is failing. Each line takes one `write`, so that lines of several
-        /// processes do not interleave.
+        /// Errors are not reported, because the log itself is failing. Each line takes one `write`, so that lines of
+        /// several processes do not interleave.
         private mutating func write(_ line: [UInt8]) -> Bool {
             var rest = (isMidLine ? [UInt8(ascii: "\n")] + line : line)[...]
             let count = rest.count

@@ -6,7 +6,8 @@ import GoCompat
 import ReplicaRuntime
 import Synchronization
 
-/// The rotated files of a log, named as by etcd: `etcd.log` becomes `etcd-2026-11-21T07-47-33.199.log`, and then `….log.gz`.
+/// The rotated files of a log, named as by etcd: `etcd.log` becomes `etcd-2026-11-21T07-47-33.199.log`, and then
+/// `….log.gz`.
 final class LogBackups: Sendable {
     let rotation: LogRotation
     /// Ends in a slash.
@@ -52,7 +53,9 @@ final class LogBackups: Sendable {
         let backups = plainNames.compactMap { name in self.time(of: name).map { (path: directory + name, time: $0) } }
         for (rank, backup) in backups.sorted(by: { $0.time > $1.time }).enumerated() {
             let age = clockTime(time) / 1_000_000_000 - backup.time / 1_000_000_000
-            if rotation.maxBackups > 0 && rank >= rotation.maxBackups || rotation.maxDays > 0 && age > rotation.maxDays * 86_400 {
+            if rotation.maxBackups > 0 && rank >= rotation.maxBackups
+                || rotation.maxDays > 0 && age > rotation.maxDays * 86_400
+            {
                 unlink(backup.path)
                 unlink(backup.path + ".gz")
             } else if rotation.compresses, access(backup.path, F_OK) == 0 {

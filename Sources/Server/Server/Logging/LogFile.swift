@@ -14,7 +14,9 @@ final class LogFile: Sendable {
         self.path = path
         backups = rotation.map { LogBackups(of: path, $0) }
         // As in etcd, only a rotated log gets its directory created. A failure shows when the file is opened.
-        if let backups { try? FileManager.default.createDirectory(atPath: backups.directory, withIntermediateDirectories: true) }
+        if let backups {
+            try? FileManager.default.createDirectory(atPath: backups.directory, withIntermediateDirectories: true)
+        }
         descriptor = try Self.open(path)
         backups?.startCleanUp()
     }
@@ -26,8 +28,8 @@ final class LogFile: Sendable {
         guard dup2(opened, descriptor) >= 0, fcntl(descriptor, F_SETFD, FD_CLOEXEC) >= 0 else { throw Self.error(path) }
     }
 
-    /// Starts a new file if `bytes` more would exceed the size limit. If that fails, the log continues in the old file and the
-    /// next line tries again. Called on the writer thread.
+    /// Starts a new file if `bytes` more would exceed the size limit. If that fails, the log continues in the old file
+    /// and the next line tries again. Called on the writer thread.
     func rotateIfFull(adding bytes: Int) {
         var status = stat()
         guard let backups, fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG, status.st_size > 0,
@@ -47,5 +49,7 @@ final class LogFile: Sendable {
         return descriptor
     }
 
-    private static func error(_ path: String) -> StartupError { .fatal("open \(path): \(FileOperations.errorText(errno))") }
+    private static func error(_ path: String) -> StartupError {
+        .fatal("open \(path): \(FileOperations.errorText(errno))")
+    }
 }

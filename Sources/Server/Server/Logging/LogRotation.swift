@@ -15,14 +15,17 @@ package struct LogRotation: Equatable, Sendable {
 extension LogRotation {
     /// Unknown fields are ignored, as in etcd.
     init(json: String) throws(StartupError) {
-        let example = #"Use the form {"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#
+        let example =
+            #"Use the form {"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#
         let object: JSONValue
         do {
             object = try JSONValue.parse(Array(json.utf8))
         } catch {
             throw .verification("improperly formatted log rotation config: \(error.message). \(example)")
         }
-        func invalid(_ reason: String) -> StartupError { .verification("invalid log rotation config: \(reason). \(example)") }
+        func invalid(_ reason: String) -> StartupError {
+            .verification("invalid log rotation config: \(reason). \(example)")
+        }
         func number(_ name: String) throws(StartupError) -> Int {
             guard let value = object[name], value != .null else { return 0 }
             guard case .number(let digits) = value, let number = Int(String(decoding: digits, as: UTF8.self)) else {

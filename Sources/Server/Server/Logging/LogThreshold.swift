@@ -12,7 +12,8 @@ package enum LogThreshold {
         set { currentIndex.store(indexByLevel[newValue] ?? 0, ordering: .relaxed) }
     }
 
-    /// - Parameter name: An upper-case level name of etcd's log library (capnslog), whose most severe level maps to critical.
+    /// - Parameter name: An upper-case level name of etcd's log library (capnslog), whose most severe level maps to
+    ///   critical.
     /// - Returns: False if the name is unknown; the level is then unchanged.
     package static func set(named name: String) -> Bool {
         let level: Logger.Level

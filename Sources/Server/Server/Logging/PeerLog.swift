@@ -21,7 +21,9 @@ struct PeerLog {
             let fields: KeyValuePairs<String, any ZapValue> = ["local-member-id": local, "remote-peer-id": peer]
             logger.log(level, ZapEntry("established TCP streaming connection with remote peer", fields))
         case .inactive(let peer, let reason):
-            let fields: KeyValuePairs<String, any ZapValue> = ["local-member-id": local, "remote-peer-id": peer, "error": reason]
+            let fields: KeyValuePairs<String, any ZapValue> = [
+                "local-member-id": local, "remote-peer-id": peer, "error": reason,
+            ]
             logger.log(level, ZapEntry("lost TCP streaming connection with remote peer", fields))
             write("peer became inactive (message send to peer failed)", ["peer-id": peer, "error": reason])
         case .rejected(let handshake, let rejection, let identity) where rejection.reason == .clusterMismatch:
@@ -31,13 +33,15 @@ struct PeerLog {
                     "local-member-id": local, "local-member-cluster-id": identity.cluster,
                     "remote-peer-server-name": handshake.from, "remote-peer-cluster-id": handshake.cluster,
                 ])
-        // A member dials itself while it replays the entries of a predecessor with its URL. Bitnami would delete its data for this line.
+        // A member dials itself while it replays the entries of a predecessor with its URL. Bitnami would delete its
+        // data for this line.
         case .rejected(let handshake, let rejection, let identity)
         where rejection.reason == .toMismatch && handshake.from != identity.member:
             write(
                 "ignored streaming request; ID mismatch",
                 [
-                    "local-member-id": local, "remote-peer-id-header": handshake.to, "remote-peer-id-from": handshake.from,
+                    "local-member-id": local, "remote-peer-id-header": handshake.to,
+                    "remote-peer-id-from": handshake.from,
                     "cluster-id": identity.cluster,
                 ], isAwaited: true)
         case .rejectedBy(let peer, let rejection, let cluster, let identity) where rejection.reason == .clusterMismatch:
@@ -57,7 +61,8 @@ struct PeerLog {
             write(
                 "received and saved database snapshot",
                 [
-                    "local-member-id": local, "remote-snapshot-sender-id": peer, "incoming-snapshot-index": position.index,
+                    "local-member-id": local, "remote-snapshot-sender-id": peer,
+                    "incoming-snapshot-index": position.index,
                     "incoming-snapshot-size-bytes": Int(clamping: bytes),
                 ])
         default: logger.log(level: level, "\(event.text)")

@@ -14,10 +14,11 @@ package enum ProcessLog {
 
     private static let state = Mutex(State())
 
-    /// Makes every `Logger` of the process write in the configured format. Call once, before the first logger is created and
-    /// after signals are blocked, so that the writer threads inherit the mask.
+    /// Makes every `Logger` of the process write in the configured format. Call once, before the first logger is
+    /// created and after signals are blocked, so that the writer threads inherit the mask.
     ///
-    /// - Returns: An error message if a log file cannot be opened. The log then goes to the other outputs, or to standard error.
+    /// - Returns: An error message if a log file cannot be opened. The log then goes to the other outputs, or to
+    ///   standard error.
     package static func open(_ configuration: ServerConfiguration) -> String? {
         LogThreshold.current = configuration.logLevel
         let format = configuration.logFormat
@@ -43,7 +44,8 @@ package enum ProcessLog {
                     new.files.append(file)
                     new.writers.append(
                         LineWriter(
-                            descriptor: file.descriptor, willWrite: { file.rotateIfFull(adding: $0) }, dropReport: dropReport))
+                            descriptor: file.descriptor, willWrite: { file.rotateIfFull(adding: $0) },
+                            dropReport: dropReport))
                 } catch {
                     openError = error.reason
                 }
@@ -53,7 +55,9 @@ package enum ProcessLog {
             new.writers.append(LineWriter(descriptor: STDERR_FILENO, dropReport: dropReport))
         }
         state.withLock { $0 = new }
-        LoggingSystem.bootstrap { [new] in LineLogHandler(label: $0, format: format, writers: new.writers, journal: new.journal) }
+        LoggingSystem.bootstrap { [new] in
+            LineLogHandler(label: $0, format: format, writers: new.writers, journal: new.journal)
+        }
         return openError
     }
 

@@ -23,7 +23,8 @@ final class ReplicaLog: Sendable {
 
     /// Logs an event whose first fields are the IDs of the cluster and of this member.
     private func write(
-        _ message: String, _ fields: KeyValuePairs<String, any ZapValue> = [:], to logger: Logger, level: Logger.Level = .info,
+        _ message: String, _ fields: KeyValuePairs<String, any ZapValue> = [:], to logger: Logger,
+        level: Logger.Level = .info,
         classic: String? = nil, isAwaited: Bool = false, line: UInt = #line
     ) {
         let (member, cluster) = identity.withLock { $0 }
@@ -50,11 +51,14 @@ final class ReplicaLog: Sendable {
                 "set cluster version from store", ["cluster-version": Self.majorMinor(version)], to: membership,
                 classic: "set the cluster version to \(Self.majorMinor(version)) from store")
             writeCapabilities(version)
-        case .treeRebuilt(let index): storage.warning("tree.db was missing; rebuilding it from the log, from index \(index)")
+        case .treeRebuilt(let index):
+            storage.warning("tree.db was missing; rebuilding it from the log, from index \(index)")
         case .verifyingStateDatabase(let file):
-            storage.warning("the WAL of \(file) is corrupt or lost; the file's contents are checked against the state hash")
+            storage.warning(
+                "the WAL of \(file) is corrupt or lost; the file's contents are checked against the state hash")
         case .tornTail(let file, let frames):
-            storage.warning("\(file) ends in \(frames) frames of a transaction that was never acknowledged; truncating them")
+            storage.warning(
+                "\(file) ends in \(frames) frames of a transaction that was never acknowledged; truncating them")
         case .electionStarted(let member, let term): raft.info("\(member) is starting a new election at term \(term)")
         case .becameLeader(let member, let term):
             raft.info("\(member) became leader at term \(term)")
@@ -81,11 +85,14 @@ final class ReplicaLog: Sendable {
         case .divergedEarlier(let marker):
             server.error("this member has diverged from the majority; \(ComparisonLog.consequence(marker: marker))")
         case .divergenceNotRecorded(let reason):
-            server.error("\(reason); after a restart this member would serve until it is compared again, so do not restart it")
+            server.error(
+                "\(reason); after a restart this member would serve until it is compared again, so do not restart it")
         case .changeRejected(let reason): server.warning("rejecting the member change: \(reason)")
         case .forcedNewCluster(let member, let cluster, let commit, let isChanged):
             identity.withLock { $0 = (member, cluster) }
-            if isChanged { server.notice("forcing restart of member \(member) in cluster \(cluster) at commit index \(commit)") }
+            if isChanged {
+                server.notice("forcing restart of member \(member) in cluster \(cluster) at commit index \(commit)")
+            }
             server.warning(
                 "--force-new-cluster made this member the only one in its cluster; it is ignored from now on, until a start without it"
             )
@@ -94,7 +101,8 @@ final class ReplicaLog: Sendable {
                 "--force-new-cluster is ignored, because it acts only once; remove the flag. To force a new cluster again, stop this member, remove \(marker), and start it with the flag"
             )
         case .assumedCommitted(let tail):
-            server.warning("\(tail); --force-new-cluster treats the whole log as committed, unacknowledged writes included")
+            server.warning(
+                "\(tail); --force-new-cluster treats the whole log as committed, unacknowledged writes included")
         case .memberRemoved(let member, let cluster):
             write(
                 "removed member", ["removed-remote-peer-id": member], to: membership,
@@ -107,12 +115,17 @@ final class ReplicaLog: Sendable {
                 classic: "the data-dir used by this member must be removed.")
         case .memberAdded(let member, let peerURLs, let isLearner, let cluster):
             write(
-                "added member", ["added-peer-id": member, "added-peer-peer-urls": peerURLs, "added-peer-is-learner": isLearner],
-                to: membership, classic: "added member \(member) [\(peerURLs.joined(separator: " "))] to cluster \(cluster)")
+                "added member",
+                ["added-peer-id": member, "added-peer-peer-urls": peerURLs, "added-peer-is-learner": isLearner],
+                to: membership,
+                classic: "added member \(member) [\(peerURLs.joined(separator: " "))] to cluster \(cluster)")
         case .memberUpdated(let member, let peerURLs):
-            write("updated member", ["updated-remote-peer-id": member, "updated-remote-peer-urls": peerURLs], to: membership)
+            write(
+                "updated member", ["updated-remote-peer-id": member, "updated-remote-peer-urls": peerURLs],
+                to: membership)
         case .memberPromoted(let member): write("promote member", ["promoted-member-id": member], to: membership)
-        case .formatRaised(let format): write("finalized the upgrade", ["format": format], to: membership, level: .notice)
+        case .formatRaised(let format):
+            write("finalized the upgrade", ["format": format], to: membership, level: .notice)
         case .clusterVersionSet(let version, let before):
             let old = Self.majorMinor(before)
             let new = Self.majorMinor(version)
@@ -142,14 +155,17 @@ final class ReplicaLog: Sendable {
             storage.log(.info, ZapEntry("finished scheduled compaction", fields))
         case .slowApply(let index, let operation, let nanoseconds, let expected):
             let fields: KeyValuePairs<String, any ZapValue> = [
-                "took": Duration.nanoseconds(nanoseconds), "expected-duration": Duration.nanoseconds(expected), "prefix": "",
+                "took": Duration.nanoseconds(nanoseconds), "expected-duration": Duration.nanoseconds(expected),
+                "prefix": "",
                 "request": "index:\(index) op:\(operation)", "response": "",
             ]
             server.log(.warning, ZapEntry("apply request took too long", fields))
-        case .history(let text, let isWarning): Logger(label: "history").log(level: isWarning ? .warning : .info, "\(text)")
+        case .history(let text, let isWarning):
+            Logger(label: "history").log(level: isWarning ? .warning : .info, "\(text)")
         case .backupMayBeStale:
             storage.warning(
-                "a hot backup may lack acknowledged writes, because no quorum confirmed it; back up a healthy member too")
+                "a hot backup may lack acknowledged writes, because no quorum confirmed it; back up a healthy member too"
+            )
         case .backupFailed(let reason): storage.error("a hot backup failed: \(reason)")
         case .largeDeletionStarted(let keys):
             storage.info("writing the deletion of \(keys) keys to tree.db; puts beyond the write buffer wait meanwhile")
@@ -167,10 +183,12 @@ final class ReplicaLog: Sendable {
                 classic: "raft applied incoming snapshot at index \(index)")
         case .checkpointBlocked(let file, let bytes, let holders):
             let holder =
-                holders.isEmpty ? "a backup, a snapshot or a process in another container" : holders.joined(separator: ", ")
+                holders.isEmpty
+                ? "a backup, a snapshot or a process in another container" : holders.joined(separator: ", ")
             let advice = "the WAL grows until that ends, and may fill the disk. End the reader if it is idle"
             storage.warning(
-                "\(file)-wal has grown to \(bytes >> 20) MiB because \(holder) keeps a read transaction open; \(advice)")
+                "\(file)-wal has grown to \(bytes >> 20) MiB because \(holder) keeps a read transaction open; \(advice)"
+            )
         case .diskFull: storage.error("no space left on the device: writes are rejected until space is freed")
         case .fileLocked(let file, let holders):
             let holder = holders.isEmpty ? "another program" : holders.joined(separator: ", ")
@@ -180,7 +198,8 @@ final class ReplicaLog: Sendable {
                 "If only a -wal or -shm file is gone, its contents are saved: end any sqlite3 session and restart the server. "
                 + "Otherwise put the file back, or read the keys from this process before it ends"
             storage.error(
-                "\(directory), or a file in it, was removed while the server runs, or replaced: writes are rejected. \(advice)")
+                "\(directory), or a file in it, was removed while the server runs, or replaced: writes are rejected. \(advice)"
+            )
         case .diskHangs(let file):
             let name = file == .log ? "log.db" : "tree.db"
             let advice = "check the device, and whether its file system is frozen"
@@ -190,10 +209,12 @@ final class ReplicaLog: Sendable {
         case .unheard:
             storage.error("the leader does not hear this member; check the network between them")
         case .leftService:
-            storage.warning("this member is out of service, and closes its clients' connections; GET /health for the reason")
+            storage.warning(
+                "this member is out of service, and closes its clients' connections; GET /health for the reason")
         case .returnedToService: storage.notice("this member is in service again")
         case .storeFillsDisks(let bytes):
-            let advice = "delete keys and run etclitectl compaction, or enlarge the volumes, or remove other files from them"
+            let advice =
+                "delete keys and run etclitectl compaction, or enlarge the volumes, or remove other files from them"
             storage.warning("raising the NOSPACE alarm: the disks allow a store of \(bytes) bytes; \(advice)")
         case .storeExemptFromCap(let bytes):
             let text =
@@ -211,7 +232,9 @@ final class ReplicaLog: Sendable {
             classic: "enabled capabilities for version \(Self.majorMinor(version))")
     }
 
-    private static func majorMinor(_ version: String) -> String { version.split(separator: ".").prefix(2).joined(separator: ".") }
+    private static func majorMinor(_ version: String) -> String {
+        version.split(separator: ".").prefix(2).joined(separator: ".")
+    }
 
     private func write(_ event: CoreLogEvent, of member: MemberID) {
         switch event {
@@ -224,13 +247,15 @@ final class ReplicaLog: Sendable {
             if let old, new != old { writeLeader("\(member) lost leader \(old) at term \(term)") }
             // The `becameLeader` event has already logged this member's own election.
             if new != .none, new != member { writeLeader("\(member) elected leader \(new) at term \(term)") }
-        case .lostQuorum(let term): raft.warning("\(member) stepped down to follower at term \(term) since quorum is not active")
+        case .lostQuorum(let term):
+            raft.warning("\(member) stepped down to follower at term \(term) since quorum is not active")
         case .configurationChanged(let configuration, let index):
             let voters = configuration.voters.map(\.description).joined(separator: " ")
             raft.info("\(member) switched to configuration voters=(\(voters)) at index \(index)")
         case .transferStarted(let target):
             write(
-                "leadership transfer starting", ["current-leader-member-id": member, "transferee-member-id": target], to: raft,
+                "leadership transfer starting", ["current-leader-member-id": member, "transferee-member-id": target],
+                to: raft,
                 classic: "\(member) starts leadership transfer to \(target)")
         case .transferFailed(let target): raft.warning("\(member) aborted the leadership transfer to \(target)")
         }
@@ -263,13 +288,17 @@ enum ComparisonLog {
                 "Start the missing members; if there are none, stop all members, compare them with etcliteutl, "
                 + "and start the correct one with --force-new-cluster"
             log.error(
-                "\(describe(difference, "a peer")), and neither has a majority; it raises CORRUPT and rejects clients. \(advice)")
+                "\(describe(difference, "a peer")), and neither has a majority; it raises CORRUPT and rejects clients. \(advice)"
+            )
         case .resolved: log.notice("the state of this member is no longer disputed; it serves clients again")
         case .peerStatus(let member, .serving): log.notice("member \(member) no longer raises CORRUPT")
         case .peerStatus(let member, .disputed):
-            log.error("member \(member) raises CORRUPT: its state differs from a peer's, and neither has a majority; see its log")
+            log.error(
+                "member \(member) raises CORRUPT: its state differs from a peer's, and neither has a majority; see its log"
+            )
         case .peerStatus(let member, .outvoted):
-            log.error("member \(member) raises CORRUPT: its state differs from the majority's; both sides check their files")
+            log.error(
+                "member \(member) raises CORRUPT: its state differs from the majority's; both sides check their files")
         case .peerStatus(let member, .diverged):
             log.error("member \(member) raises CORRUPT: its state differs from the majority's; see its log")
         }

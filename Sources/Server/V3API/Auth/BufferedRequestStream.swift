@@ -37,7 +37,8 @@ final class BufferedRequestStream: RequestStream {
 }
 
 extension ResponseStream {
-    /// Pauses the requests after one that has to wait. Returns nil, and ends the call, if that is beyond the caller's share.
+    /// Pauses the requests after one that has to wait. Returns nil, and ends the call, if that is beyond the caller's
+    /// share.
     func holdBack(_ message: ByteBuffer, of caller: Caller) -> ByteBuffer? {
         guard caller.keep(message.readableBytes) else {
             abort(.tooManyRequests, caller)

@@ -4,8 +4,8 @@ import MVCC
 import ReplicaCore
 import ReplicaRuntime
 
-/// Checks a user's permissions on the keys attached to leases, as etcd 3.5.30 does: write to renew or revoke a lease, read to
-/// list it.
+/// Checks a user's permissions on the keys attached to leases, as etcd 3.5.30 does: write to renew or revoke a lease,
+/// read to list it.
 ///
 /// Attaching a key goes through the log and is checked at apply time. Confined to the event loop.
 final class LeaseAuthorizer {
@@ -14,14 +14,17 @@ final class LeaseAuthorizer {
 
     /// The maximum number of concurrent lookups for one request. They share ReadIndex rounds.
     private static let maxParallelLookups = 64
-    /// Above this many in total, each request has one at a time, so that listings cannot fill the queue that renewals need.
+    /// Above this many in total, each request has one at a time, so that listings cannot fill the queue that renewals
+    /// need.
     private static let busyLookups = 256
 
     init(_ replica: any ReplicaBackend) { self.replica = replica }
 
-    /// Reports nil if the admitted caller has `permission` on every key of `leases`. A permission on all keys needs no lookup.
-    func check(_ caller: Caller, may permission: PermissionType, leases: ArraySlice<Int64>, then: @escaping (V3Error?) -> Void)
-    {
+    /// Reports nil if the admitted caller has `permission` on every key of `leases`. A permission on all keys needs no
+    /// lookup.
+    func check(
+        _ caller: Caller, may permission: PermissionType, leases: ArraySlice<Int64>, then: @escaping (V3Error?) -> Void
+    ) {
         let user = caller.identity?.user
         if leases.isEmpty || replica.v3AuthStore.allows(user, permission, KeyRange([0], .open)) { return then(nil) }
         if caller.isCancelled { return }

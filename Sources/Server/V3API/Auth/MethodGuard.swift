@@ -34,15 +34,16 @@ struct MethodGuard {
             if caller.isCancelled { return }
             switch rejection {
             case nil: then(nil)
-            case .denied(let error)?: then(usesMaintenanceErrors && !caller.expects36Errors ? error.untranslated : error)
+            case .denied(let error)?:
+                then(usesMaintenanceErrors && !caller.expects36Errors ? error.untranslated : error)
             case .unavailable(let reason)?: then(V3Error(reason))
             }
         }
     }
 }
 
-/// Authorizes a stream at its first message and only then creates its handler, because a transport cannot end a call while
-/// opening it.
+/// Authorizes a stream at its first message and only then creates its handler, because a transport cannot end a call
+/// while opening it.
 private final class AuthorizingRequestStream: RequestStream {
     private enum State { case new, started, rejected }
 
@@ -52,8 +53,10 @@ private final class AuthorizingRequestStream: RequestStream {
     private let handler: BufferedRequestStream
     private var state = State.new
 
-    init(_ method: MethodGuard, _ caller: Caller, _ responseStream: any ResponseStream, open: @escaping () -> any RequestStream)
-    {
+    init(
+        _ method: MethodGuard, _ caller: Caller, _ responseStream: any ResponseStream,
+        open: @escaping () -> any RequestStream
+    ) {
         self.method = method
         self.caller = caller
         self.responseStream = responseStream

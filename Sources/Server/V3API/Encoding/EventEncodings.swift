@@ -15,11 +15,12 @@ final class EventEncodings {
         fileprivate init(_ bytes: ByteBuffer, forget: @escaping () -> Void) {
             self.bytes = bytes
             self.forget = forget
-         }
+        }
         deinit { forget() }
     }
 
-    /// The first event and the watch's selection determine the others. The size tells whether they have previous values.
+    /// The first event and the watch's selection determine the others. The size tells whether they have previous
+    /// values.
     private struct Key: Hashable {
         let keys: [[UInt8]]
         let flags: [Bool]

@@ -72,7 +72,9 @@ enum KVRequests {
         case .lease: subject = .lease(message.lease)
         case .UNRECOGNIZED: throw .malformed
         }
-        guard let relation = UInt8(exactly: message.result.rawValue).flatMap(Compare.Relation.init) else { throw .malformed }
+        guard let relation = UInt8(exactly: message.result.rawValue).flatMap(Compare.Relation.init) else {
+            throw .malformed
+        }
         return Compare(KeyRange(key: [UInt8](message.key), rangeEnd: [UInt8](message.rangeEnd)), relation, subject)
     }
 }
@@ -100,14 +102,17 @@ struct TxnRequest {
     init(_ message: ByteBuffer, settings: V3Settings) throws(V3Error) {
         // An element takes at least two bytes.
         if message.readableBytes / 2 > settings.maxTotalTxnOps {
-            guard try TxnOutline(decoding: message).elementCount <= settings.maxTotalTxnOps else { throw .tooManyOperations }
+            guard try TxnOutline(decoding: message).elementCount <= settings.maxTotalTxnOps else {
+                throw .tooManyOperations
+            }
         }
         txn = try convert(Etcdserverpb_TxnRequest(decoding: message), maxTxnOps: settings.maxTxnOps, depth: 0)
         _ = try TouchedKeys(txn.success)
         _ = try TouchedKeys(txn.failure)
     }
 
-    private mutating func convert(_ message: Etcdserverpb_TxnRequest, maxTxnOps: Int, depth: Int) throws(V3Error) -> Txn {
+    private mutating func convert(_ message: Etcdserverpb_TxnRequest, maxTxnOps: Int, depth: Int) throws(V3Error) -> Txn
+    {
         let longest = max(message.compare.count, message.success.count, message.failure.count)
         guard longest <= maxTxnOps, depth < Self.maxDepth else { throw .tooManyOperations }
         elementCount += message.compare.count + message.success.count + message.failure.count
@@ -120,7 +125,9 @@ struct TxnRequest {
         return txn
     }
 
-    private mutating func convert(_ message: Etcdserverpb_RequestOp, maxTxnOps: Int, depth: Int) throws(V3Error) -> Operation {
+    private mutating func convert(_ message: Etcdserverpb_RequestOp, maxTxnOps: Int, depth: Int) throws(V3Error)
+        -> Operation
+    {
         switch message.request {
         case .requestRange(let range):
             rangeCount += 1
@@ -166,14 +173,14 @@ private struct TxnOutline: MessageOutline {
     }
 }
 
-/// The keys that one branch of a transaction puts and deletes. No key may be put twice, or both put and deleted, unless the two
-/// are in mutually exclusive branches or the deleted range is open-ended.
+/// The keys that one branch of a transaction puts and deletes. No key may be put twice, or both put and deleted, unless
+/// the two are in mutually exclusive branches or the deleted range is open-ended.
 private struct TouchedKeys {
     private var puts: Set<[UInt8]> = []
     private var deletes = DeletedRanges()
 
-    /// Follows etcd's order, which determines what is rejected: this level's deletions, nested transactions, then this level's
-    /// puts.
+    /// Follows etcd's order, which determines what is rejected: this level's deletions, nested transactions, then this
+    /// level's puts.
     init(_ operations: [Operation]) throws(V3Error) {
         for case .delete(let request) in operations { deletes.insert(request.range) }
         for case .txn(let txn) in operations {

@@ -13,7 +13,8 @@ struct V3Header: Equatable {
     static func inner(_ revision: Int64) -> V3Header { V3Header(revision: revision) }
 
     fileprivate var bytes: Int {
-        ProtobufSize.field(cluster) + ProtobufSize.field(member) + ProtobufSize.field(revision) + ProtobufSize.field(term)
+        ProtobufSize.field(cluster) + ProtobufSize.field(member) + ProtobufSize.field(revision)
+            + ProtobufSize.field(term)
     }
 
     /// The encoded size as field 1 of a response.
@@ -22,7 +23,8 @@ struct V3Header: Equatable {
 
 extension BorrowedKeyValue {
     fileprivate var encodedBytes: Int {
-        ProtobufSize.field(key) + ProtobufSize.field(created) + ProtobufSize.field(modified) + ProtobufSize.field(version)
+        ProtobufSize.field(key) + ProtobufSize.field(created) + ProtobufSize.field(modified)
+            + ProtobufSize.field(version)
             + ProtobufSize.field(value) + ProtobufSize.field(lease)
     }
 }
@@ -31,14 +33,15 @@ extension KeyValue {
     var encodedBytes: Int { withBorrowed { $0.encodedBytes } }
 }
 
-/// Hand-written encoders for `RangeResponse`, `PutResponse`, `DeleteRangeResponse` and `TxnResponse`. These are the most frequent
-/// responses, and building a SwiftProtobuf message for each key costs as much as reading the key.
+/// Hand-written encoders for `RangeResponse`, `PutResponse`, `DeleteRangeResponse` and `TxnResponse`. These are the
+/// most frequent responses, and building a SwiftProtobuf message for each key costs as much as reading the key.
 extension OperationResult {
     /// - Parameter header: Carries the revision after the whole request.
     func encoded(_ header: V3Header) -> ByteBuffer? {
         let before = hasChanges ? header.revision - 1 : header.revision
         var hasChanged = false
-        // The sizing pass tracks `hasChanged` separately, because nested headers' revisions depend on the preceding operations.
+        // The sizing pass tracks `hasChanged` separately, because nested headers' revisions depend on the preceding
+        // operations.
         let size = bytes(header, before: before, &hasChanged)
         guard size <= Int32.max else { return nil }
         var buffer = ByteBufferAllocator().buffer(capacity: size)

@@ -15,7 +15,8 @@ enum ProtobufSize {
     static func message(_ bytes: Int) -> Int { 1 + varint(UInt64(bytes)) + bytes }
 }
 
-/// Appends fields with numbers up to 15, omitting default values. The span must have the capacity that `ProtobufSize` computes.
+/// Appends fields with numbers up to 15, omitting default values. The span must have the capacity that `ProtobufSize`
+/// computes.
 extension OutputRawSpan {
     mutating func append(varint value: UInt64) {
         var rest = value

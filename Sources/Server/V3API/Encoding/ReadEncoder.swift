@@ -47,7 +47,8 @@ extension ReadPage {
     /// A key has less overhead in protobuf than in the page.
     static let bytesSavedPerKey = 96
 
-    /// About the size in protobuf. A buffer rounds its capacity up to a power of two, so a generous estimate can double it.
+    /// About the size in protobuf. A buffer rounds its capacity up to a power of two, so a generous estimate can double
+    /// it.
     var encodedBytes: Int {
         var size = bytes + 64
         for case .range(let found, _) in pieces { size -= Self.bytesSavedPerKey * found.keyValues.count }

@@ -20,8 +20,8 @@ enum JSONErrorMessage {
 
     /// Finds invalid base64 in the bytes fields of a request.
     ///
-    /// SwiftProtobuf also accepts unpadded and URL-safe base64, but Go does not. A client that forgot to encode `foo` would
-    /// otherwise write a different key and find nothing under the intended one.
+    /// SwiftProtobuf also accepts unpadded and URL-safe base64, but Go does not. A client that forgot to encode `foo`
+    /// would otherwise write a different key and find nothing under the intended one.
     ///
     /// - Parameters:
     ///   - text: A JSON text.
@@ -33,13 +33,17 @@ enum JSONErrorMessage {
         while index < text.count {
             let byte = text[index]
             index += 1
-            if byte == UInt8(ascii: "{") || byte == UInt8(ascii: "["), let fieldName = name, !isNestedMessage(text[fieldName]) {
+            if byte == UInt8(ascii: "{") || byte == UInt8(ascii: "["), let fieldName = name,
+                !isNestedMessage(text[fieldName])
+            {
                 index = end(of: text, from: index)
             }
             if byte == UInt8(ascii: ",") || byte == UInt8(ascii: "{") || byte == UInt8(ascii: "[") { name = nil }
             guard byte == UInt8(ascii: "\"") else { continue }
             let start = index
-            while index < text.count, text[index] != UInt8(ascii: "\"") { index += text[index] == UInt8(ascii: "\\") ? 2 : 1 }
+            while index < text.count, text[index] != UInt8(ascii: "\"") {
+                index += text[index] == UInt8(ascii: "\\") ? 2 : 1
+            }
             let token = start..<min(index, text.count)
             index += 1
             guard let fieldName = name else {
@@ -80,7 +84,8 @@ enum JSONErrorMessage {
     }
 
     private static let nestedMessageFields = [
-        "compare", "success", "failure", "request_range", "requestRange", "request_put", "requestPut", "request_delete_range",
+        "compare", "success", "failure", "request_range", "requestRange", "request_put", "requestPut",
+        "request_delete_range",
         "requestDeleteRange",
         "request_txn", "requestTxn", "create_request", "createRequest", "leader", "perm",
     ]

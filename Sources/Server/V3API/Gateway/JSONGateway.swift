@@ -29,7 +29,9 @@ package final class JSONGateway {
             if request.verb == .get, case .stream(let open) = method.handler, let socket = WebSocketUpgrade(request) {
                 let caller = Self.caller(request, token: socket.token)
                 follow(exchange, as: caller)
-                return admit(caller, on: exchange) { [self] in upgradeToWebSocket(method, open, socket, caller, on: exchange) }
+                return admit(caller, on: exchange) { [self] in
+                    upgradeToWebSocket(method, open, socket, caller, on: exchange)
+                }
             }
             return HTTPResponses.methodNotAllowed(exchange, allowed: nil)
         }
@@ -74,10 +76,12 @@ package final class JSONGateway {
     private static let waitingMethods: Set<String> = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"]
 
     private func call(
-        _ method: V3Method, _ serve: @escaping V3Method.Serve, _ body: ByteBuffer, _ caller: Caller, on exchange: HTTPExchange
+        _ method: V3Method, _ serve: @escaping V3Method.Serve, _ body: ByteBuffer, _ caller: Caller,
+        on exchange: HTTPExchange
     ) {
-        // A client that has disconnected looks like one that has only half-closed. The latter gets its response if that takes
-        // bounded time. Otherwise the call is cancelled, so that a disconnected client cannot acquire a lock later.
+        // A client that has disconnected looks like one that has only half-closed. The latter gets its response if that
+        // takes bounded time. Otherwise the call is cancelled, so that a disconnected client cannot acquire a lock
+        // later.
         exchange.onInputClosed { [services] in
             let isWaiting = Self.waitingMethods.contains(method.name)
             guard exchange.isOpen, isWaiting || services.context.replica.status.leader == 0 else { return }
@@ -106,9 +110,11 @@ package final class JSONGateway {
     }
 
     private func stream(
-        _ method: V3Method, _ open: @escaping V3Method.Open, _ body: ByteBuffer, _ caller: Caller, on exchange: HTTPExchange
+        _ method: V3Method, _ open: @escaping V3Method.Open, _ body: ByteBuffer, _ caller: Caller,
+        on exchange: HTTPExchange
     ) {
-        // The connection does this itself once the response has started, but an election may never have anything to report.
+        // The connection does this itself once the response has started, but an election may never have anything to
+        // report.
         exchange.onInputClosed { exchange.abort() }
         let decoder = JSONRequestDecoder(
             context: services.context, json: method.json, caller: caller, exchange: exchange, isStream: true)
@@ -125,7 +131,9 @@ package final class JSONGateway {
         }
     }
 
-    private func begin(_ stream: JSONStream, _ open: @escaping V3Method.Open, _ decoder: JSONRequestDecoder) -> JSONStreamInput {
+    private func begin(_ stream: JSONStream, _ open: @escaping V3Method.Open, _ decoder: JSONRequestDecoder)
+        -> JSONStreamInput
+    {
         // A stream may never end. Its input charges what it keeps.
         decoder.caller.account?.release(.request)
         let input = JSONStreamInput(decoder, stream)
@@ -146,7 +154,9 @@ package final class JSONGateway {
         // A read has reserved this. Another request may have taken effect, which both errors allow for.
         if exchange.account[.response] == 0 {
             let bytes = count * Self.responseCopies
-            guard bytes <= exchange.account.budget.maxResponseBytes else { return reject(exchange, .appliedResponseTooLarge) }
+            guard bytes <= exchange.account.budget.maxResponseBytes else {
+                return reject(exchange, .appliedResponseTooLarge)
+            }
             guard exchange.account.charge(.response, bytes) else { return reject(exchange, .timedOut) }
         }
         // The response exists now, so a half-close no longer needs to cancel the call.
@@ -179,8 +189,8 @@ package final class JSONGateway {
         return caller
     }
 
-    /// Whether the client certificate identifies the request's author. A proxy presents its own certificate for all its clients,
-    /// and a web page can make a browser present the user's.
+    /// Whether the client certificate identifies the request's author. A proxy presents its own certificate for all its
+    /// clients, and a web page can make a browser present the user's.
     private static func isCertificateTrusted(_ request: HTTPRequest) -> Bool {
         !request.commonName.isEmpty && MediaType.isJSON(request.bytes(of: .contentType) ?? [])
     }
@@ -196,7 +206,8 @@ package final class JSONGateway {
                 upgradeToWebSocket(method, open, socket, caller, on: exchange)
             }
         }
-        let decoder = JSONRequestDecoder(context: context, json: method.json, caller: caller, exchange: exchange, isStream: true)
+        let decoder = JSONRequestDecoder(
+            context: context, json: method.json, caller: caller, exchange: exchange, isStream: true)
         // The large messages of an anonymous client would not be parsed, so they are not buffered either.
         let isAnonymous = !context.authorizer.needsCatchUp(for: caller) && decoder.authenticate() != nil
         let maxBytes = isAnonymous ? JSONRequestDecoder.maxInlineBytes : context.settings.maxJSONBytes
@@ -224,12 +235,15 @@ struct WebSocketUpgrade {
         protocols = offered.split(separator: ",", maxSplits: 2).map { Blanks.trimmed($0) }
     }
 
-    var token: [UInt8]? { protocols.count == 2 && protocols[0] == "Bearer" ? Array("Bearer \(protocols[1])".utf8) : nil }
+    var token: [UInt8]? {
+        protocols.count == 2 && protocols[0] == "Bearer" ? Array("Bearer \(protocols[1])".utf8) : nil
+    }
 
     var responseFields: HTTPFieldList {
         let accept = Insecure.SHA1.hash(data: Array((key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11").utf8))
         var fields = [
-            ("Upgrade", "websocket"), ("Connection", "Upgrade"), ("Sec-WebSocket-Accept", Data(accept).base64EncodedString()),
+            ("Upgrade", "websocket"), ("Connection", "Upgrade"),
+            ("Sec-WebSocket-Accept", Data(accept).base64EncodedString()),
         ]
         if protocols.first == "Bearer" { fields.append(("Sec-WebSocket-Protocol", "Bearer")) }
         return fields

@@ -5,8 +5,9 @@ import NIOCore
 
 /// Turns the JSON of a request body or a WebSocket message into protobuf messages without stalling the event loop.
 ///
-/// A short, simple text is parsed at once, and the service authorizes the request as it does for gRPC. Any other text is parsed
-/// only if it is within the size limits and the caller is authenticated, and then on another thread. Confined to the event loop.
+/// A short, simple text is parsed at once, and the service authorizes the request as it does for gRPC. Any other text
+/// is parsed only if it is within the size limits and the caller is authenticated, and then on another thread. Confined
+/// to the event loop.
 struct JSONRequestDecoder {
     typealias Decoded = Result<[ByteBuffer], V3Error>
 
@@ -25,7 +26,9 @@ struct JSONRequestDecoder {
     func decode(_ text: ByteBuffer, then: @escaping (Decoded) -> Void) {
         let count = text.readableBytes
         let maxMessageBytes = context.settings.maxMessageBytes
-        guard count <= context.settings.maxJSONBytes else { return then(.failure(.messageTooLarge(count, max: maxMessageBytes))) }
+        guard count <= context.settings.maxJSONBytes else {
+            return then(.failure(.messageTooLarge(count, max: maxMessageBytes)))
+        }
         if count <= Self.maxInlineBytes, !JSONObjects.hasMoreTokens(text, than: Self.maxInlineTokens) {
             return then(Self.parse(text, json, isStream: isStream, context.settings))
         }
@@ -71,7 +74,9 @@ struct JSONRequestDecoder {
         }
     }
 
-    private static func parse(_ text: ByteBuffer, _ json: JSONTranscoder, isStream: Bool, _ settings: V3Settings) -> Decoded {
+    private static func parse(_ text: ByteBuffer, _ json: JSONTranscoder, isStream: Bool, _ settings: V3Settings)
+        -> Decoded
+    {
         // The cost of parsing depends on the number of tokens, not bytes.
         if JSONObjects.hasMoreTokens(text, than: settings.maxJSONTokens) { return .failure(.requestTooLarge) }
         let maxMessageBytes = settings.maxMessageBytes
@@ -79,7 +84,9 @@ struct JSONRequestDecoder {
         for object in JSONObjects.split(text).prefix(isStream ? .max : 1) {
             do throws(V3Error) {
                 let message = try json.decodeRequest(object)
-                if message.readableBytes > maxMessageBytes { throw .messageTooLarge(message.readableBytes, max: maxMessageBytes) }
+                if message.readableBytes > maxMessageBytes {
+                    throw .messageTooLarge(message.readableBytes, max: maxMessageBytes)
+                }
                 messages.append(message)
             } catch {
                 return .failure(error)

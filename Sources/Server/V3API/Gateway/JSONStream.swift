@@ -24,7 +24,8 @@ final class JSONStream: ResponseStream {
     /// The calls of `pauseRequests` without a `resumeRequests`.
     private var pauses = 0
 
-    /// Above this, the replica produces no more events and the client's requests wait. The memory budget closes a stalled client.
+    /// Above this, the replica produces no more events and the client's requests wait. The memory budget closes a
+    /// stalled client.
     private static let highWatermark = 64 << 10
     /// The memory budget sees responses only once they are flushed, so no more than this is batched.
     private static let maxUnflushedBytes = 16 << 10
@@ -62,7 +63,8 @@ final class JSONStream: ResponseStream {
         begin(.ok)
         // The events are the last field.
         let start = #"{"result":\#(String(buffer: json.encodeResponse(message)).dropLast()),"events":["#
-        var pieces = [OutputPiece(ByteBuffer(string: start))] + events.interspersed(with: OutputPiece(ByteBuffer(string: ",")))
+        var pieces =
+            [OutputPiece(ByteBuffer(string: start))] + events.interspersed(with: OutputPiece(ByteBuffer(string: ",")))
         pieces.append(OutputPiece(ByteBuffer(string: socket == nil ? "]}}\n" : "]}}")))
         push(pieces)
     }

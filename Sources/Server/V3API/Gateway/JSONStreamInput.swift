@@ -2,8 +2,8 @@ import HTTPTransport
 import NIOCore
 import Primitives
 
-/// Feeds the requests of a JSON stream to its call: in order, a bounded number per event-loop tick, and only while the client
-/// reads the responses. Waiting requests are charged to the memory budget. Confined to the event loop.
+/// Feeds the requests of a JSON stream to its call: in order, a bounded number per event-loop tick, and only while the
+/// client reads the responses. Waiting requests are charged to the memory budget. Confined to the event loop.
 final class JSONStreamInput {
     private let decoder: JSONRequestDecoder
     private let stream: JSONStream

@@ -5,8 +5,8 @@ import HTTPTransport
 import NIOCore
 import SwiftProtobuf
 
-/// Converts a method's messages between JSON and protobuf, as etcd's gateway does: original field names, 64-bit integers as
-/// strings, bytes in base64, and default values omitted.
+/// Converts a method's messages between JSON and protobuf, as etcd's gateway does: original field names, 64-bit
+/// integers as strings, bytes in base64, and default values omitted.
 struct JSONTranscoder: Sendable {
     /// Converts one JSON object to a protobuf request.
     let decodeRequest: @Sendable (ByteBuffer) throws(V3Error) -> ByteBuffer
@@ -21,14 +21,17 @@ struct JSONTranscoder: Sendable {
                 do {
                     return try read(Request.self, bytes).encoded
                 } catch {
-                    // SwiftProtobuf rejects escapes in base64. Some encoders write "\/", and many insert line breaks, which Go
-                    // ignores.
+                    // SwiftProtobuf rejects escapes in base64. Some encoders write "\/", and many insert line breaks,
+                    // which Go ignores.
                     for breaksLines in [false, true] {
                         let plain = JSONObjects.withoutNeedlessEscapes(bytes, orLineBreaks: breaksLines)
-                        if plain.count < bytes.count, let request = try? read(Request.self, plain) { return request.encoded }
+                        if plain.count < bytes.count, let request = try? read(Request.self, plain) {
+                            return request.encoded
+                        }
                     }
                     throw V3Error(
-                        .invalidArgument, JSONErrorMessage.text(of: error, bytes, isNameBytes: hasBytesName(Request.self)))
+                        .invalidArgument,
+                        JSONErrorMessage.text(of: error, bytes, isNameBytes: hasBytesName(Request.self)))
                 }
             },
             encodeResponse: { message in
@@ -39,9 +42,9 @@ struct JSONTranscoder: Sendable {
             })
     }
 
-    /// Unknown fields are ignored, as in etcd, but an unknown enum value is rejected: dropping a compare's target would change
-    /// its meaning. SwiftProtobuf distinguishes the two only in strict mode, so that is tried first. After an unknown field,
-    /// the value is dropped, as Debian's etcd 3.5 drops it.
+    /// Unknown fields are ignored, as in etcd, but an unknown enum value is rejected: dropping a compare's target would
+    /// change its meaning. SwiftProtobuf distinguishes the two only in strict mode, so that is tried first. After an
+    /// unknown field, the value is dropped, as Debian's etcd 3.5 drops it.
     private static func read<Request: SwiftProtobuf.Message>(_: Request.Type, _ text: [UInt8]) throws -> Request {
         let request: Request
         do {
@@ -80,8 +83,8 @@ struct JSONTranscoder: Sendable {
 package enum JSONObjects {
     private static let maxBatchBytes = 64 << 10
 
-    /// Removes and returns the first objects of a stream's body, so that a long one is decoded only as fast as it is served. If
-    /// the first object alone is larger than a batch, that is the whole body.
+    /// Removes and returns the first objects of a stream's body, so that a long one is decoded only as fast as it is
+    /// served. If the first object alone is larger than a batch, that is the whole body.
     static func takeBatch(from body: inout ByteBuffer) -> ByteBuffer {
         var length = body.readableBytes
         if let window = body.getSlice(at: body.readerIndex, length: maxBatchBytes) {
@@ -144,7 +147,9 @@ package enum JSONObjects {
             default: break
             }
             index += 1
-            if isInString { index = text.skip(from: index) { $0.mask(of: UInt8(ascii: "\"")) | $0.mask(of: UInt8(ascii: "\\")) } }
+            if isInString {
+                index = text.skip(from: index) { $0.mask(of: UInt8(ascii: "\"")) | $0.mask(of: UInt8(ascii: "\\")) }
+            }
         }
         return tokens > limit
     }
@@ -184,11 +189,14 @@ package enum JSONObjects {
         let digits = text[(index + 2)...(index + 5)].map(Hex.value)
         guard digits[0] == 0, digits[1] == 0, let high = digits[2], let low = digits[3] else { return nil }
         let character = high << 4 | low
-        let isPlain = (0x20..<0x7f).contains(character) && character != UInt8(ascii: "\"") && character != UInt8(ascii: "\\")
+        let isPlain =
+            (0x20..<0x7f).contains(character) && character != UInt8(ascii: "\"") && character != UInt8(ascii: "\\")
         return isPlain ? character : nil
     }
 
-    private static func isWhitespace(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x0a || byte == 0x0d || byte == 0x09 }
+    private static func isWhitespace(_ byte: UInt8) -> Bool {
+        byte == 0x20 || byte == 0x0a || byte == 0x0d || byte == 0x09
+    }
 }
 
 extension V3Error {
@@ -209,7 +217,8 @@ extension V3Error {
 
     /// The error as the last line of a stream.
     package var line: ByteBuffer {
-        var line = ByteBuffer(string: #"{"error":{"grpc_code":\#(code.rawValue),"http_code":\#(code.status.code),"message":"#)
+        var line = ByteBuffer(
+            string: #"{"error":{"grpc_code":\#(code.rawValue),"http_code":\#(code.status.code),"message":"#)
         line.writeJSONString(message)
         line.writeStaticString(",\"http_status\":")
         line.writeJSONString(code.status.name)

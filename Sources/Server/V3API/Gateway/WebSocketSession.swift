@@ -70,7 +70,8 @@ final class WebSocketSession: ChannelInboundHandler {
         switch frame.opcode {
         case .text, .binary, .continuation: append(frame)
         case .ping:
-            context.write(wrapOutboundOut(WebSocketFrame(fin: true, opcode: .pong, data: frame.unmaskedData)), promise: nil)
+            context.write(
+                wrapOutboundOut(WebSocketFrame(fin: true, opcode: .pong, data: frame.unmaskedData)), promise: nil)
         case .pong: break
         case .connectionClose: onClose?()
         default: fail(.protocolError)
@@ -117,5 +118,7 @@ private struct MeteredDecoder: ByteToMessageDecoder {
         return state
     }
 
-    func decodeLast(context: ChannelHandlerContext, buffer: inout ByteBuffer, seenEOF: Bool) -> DecodingState { .needMoreData }
+    func decodeLast(context: ChannelHandlerContext, buffer: inout ByteBuffer, seenEOF: Bool) -> DecodingState {
+        .needMoreData
+    }
 }

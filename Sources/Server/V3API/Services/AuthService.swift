@@ -25,11 +25,13 @@ final class AuthService {
         change(.enable, caller, completion)
     }
 
-    func disable(_ request: Etcdserverpb_AuthDisableRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
+    func disable(_ request: Etcdserverpb_AuthDisableRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion)
+    {
         change(.disable, caller, completion)
     }
 
-    /// Open to all, as in etcd 3.7: a client that signs its own JWTs needs the auth revision before it has a valid token.
+    /// Open to all, as in etcd 3.7: a client that signs its own JWTs needs the auth revision before it has a valid
+    /// token.
     func status(_ request: Etcdserverpb_AuthStatusRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         caller.catchUp(context.replica) { [self] reason in
             if let reason { return completion(.failure(V3Error(reason))) }
@@ -43,7 +45,9 @@ final class AuthService {
 
     // MARK: Tokens
 
-    func authenticate(_ request: Etcdserverpb_AuthenticateRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
+    func authenticate(
+        _ request: Etcdserverpb_AuthenticateRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
+    ) {
         guard caller.keepRequest() else { return completion(.failure(.tooManyRequests)) }
         // Catch up first, so that a user added through another member is known here.
         caller.catchUp(context.replica) { [self] reason in
@@ -78,10 +82,12 @@ final class AuthService {
         }
     }
 
-    /// Lets the v2 root administer the cluster with a v3 client while v3 authentication is off. Such clients send only tokens, so
-    /// the token is the Basic credentials themselves: every member can verify it, and it is valid until the password changes.
-    private func logInAsV2Root(_ user: AuthName, _ password: [UInt8], _ caller: Caller, _ completion: @escaping UnaryCompletion)
-    {
+    /// Lets the v2 root administer the cluster with a v3 client while v3 authentication is off. Such clients send only
+    /// tokens, so the token is the Basic credentials themselves: every member can verify it, and it is valid until the
+    /// password changes.
+    private func logInAsV2Root(
+        _ user: AuthName, _ password: [UInt8], _ caller: Caller, _ completion: @escaping UnaryCompletion
+    ) {
         guard context.replica.isV2AuthEnabled else { return completion(.failure(.authenticationOff)) }
         context.gate.authenticator.passwords.check(password, of: user, for: caller) { [context] verdict in
             guard verdict == .valid, context.replica.authStores.v2.isRoot(user) else {
@@ -95,7 +101,8 @@ final class AuthService {
 
     // MARK: Users
 
-    func addUser(_ request: Etcdserverpb_AuthUserAddRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
+    func addUser(_ request: Etcdserverpb_AuthUserAddRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion)
+    {
         let name = AuthName(request.name.utf8)
         if name.isEmpty { return completion(.failure(.userEmpty)) }
         if request.options.noPassword { return change(.addUser(name, password: nil), caller, completion) }
@@ -112,14 +119,16 @@ final class AuthService {
         change(.changePassword(try storedForm(ofHash: request.hashedPassword), of: name), caller, completion)
     }
 
-    /// Decodes a hash that a client supplied. As in etcd, anything but bcrypt matches no password, and UserAdd ignores the field.
+    /// Decodes a hash that a client supplied. As in etcd, anything but bcrypt matches no password, and UserAdd ignores
+    /// the field.
     private func storedForm(ofHash base64: String) throws(V3Error) -> AuthName {
         guard let bytes = Data(base64Encoded: base64) else {
             throw V3Error(.unknown, "auth: authentication failed, password was given for no password user")
         }
         guard let hash = BcryptHash(Array(bytes)) else { return [] }
         guard authorizer.passwords.hasher.format.accepts(hash) else {
-            throw V3Error(.invalidArgument, "etcdserver: bcrypt cost \(hash.cost) is too high; lower it, or raise --bcrypt-cost")
+            throw V3Error(
+                .invalidArgument, "etcdserver: bcrypt cost \(hash.cost) is too high; lower it, or raise --bcrypt-cost")
         }
         return hash.text
     }
@@ -136,12 +145,16 @@ final class AuthService {
         }
         authorizer.passwords.hasher.hash(Array(password.utf8), for: caller) { [self] hash in
             guard let hash else { return completion(.failure(.tooManyRequests)) }
-            guard context.gate.stillAllows(caller, Self.accessRule) else { return completion(.failure(.permissionDenied)) }
+            guard context.gate.stillAllows(caller, Self.accessRule) else {
+                return completion(.failure(.permissionDenied))
+            }
             change(command(hash), caller, completion)
         }
     }
 
-    func deleteUser(_ request: Etcdserverpb_AuthUserDeleteRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
+    func deleteUser(
+        _ request: Etcdserverpb_AuthUserDeleteRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
+    ) {
         change(.deleteUser(AuthName(request.name.utf8)), caller, completion)
     }
 
@@ -159,14 +172,17 @@ final class AuthService {
         completion(.success(response.encoded(context.header)))
     }
 
-    func listUsers(_ request: Etcdserverpb_AuthUserListRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
+    func listUsers(
+        _ request: Etcdserverpb_AuthUserListRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
+    ) {
         var response = Etcdserverpb_AuthUserListResponse()
         response.users = authorizer.backend.v3AuthStore.users.map(\.name.text)
         completion(.success(response.encoded(context.header)))
     }
 
-    func grantRole(_ request: Etcdserverpb_AuthUserGrantRoleRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion)
-    {
+    func grantRole(
+        _ request: Etcdserverpb_AuthUserGrantRoleRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
+    ) {
         change(.grantRole(AuthName(request.role.utf8), to: AuthName(request.user.utf8)), caller, completion)
     }
 
@@ -178,11 +194,14 @@ final class AuthService {
 
     // MARK: Roles
 
-    func addRole(_ request: Etcdserverpb_AuthRoleAddRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
+    func addRole(_ request: Etcdserverpb_AuthRoleAddRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion)
+    {
         change(.addRole(AuthName(request.name.utf8)), caller, completion)
     }
 
-    func deleteRole(_ request: Etcdserverpb_AuthRoleDeleteRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
+    func deleteRole(
+        _ request: Etcdserverpb_AuthRoleDeleteRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
+    ) {
         change(.deleteRole(AuthName(request.role.utf8)), caller, completion)
     }
 
@@ -210,16 +229,21 @@ final class AuthService {
         completion(.success(response.encoded(context.header)))
     }
 
-    func listRoles(_ request: Etcdserverpb_AuthRoleListRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
+    func listRoles(
+        _ request: Etcdserverpb_AuthRoleListRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
+    ) {
         var response = Etcdserverpb_AuthRoleListResponse()
         response.roles = authorizer.backend.v3AuthStore.roles.map(\.name.text)
         completion(.success(response.encoded(context.header)))
     }
 
     func grantRange(
-        _ request: Etcdserverpb_AuthRoleGrantPermissionRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
+        _ request: Etcdserverpb_AuthRoleGrantPermissionRequest, _ caller: Caller,
+        _ completion: @escaping UnaryCompletion
     ) {
-        guard request.hasPerm, let kind = UInt8(exactly: request.perm.permType.rawValue).flatMap(RangePermission.Kind.init) else {
+        guard request.hasPerm,
+            let kind = UInt8(exactly: request.perm.permType.rawValue).flatMap(RangePermission.Kind.init)
+        else {
             return completion(.failure(.permissionNotGiven))
         }
         let range = KeyRange(key: Array(request.perm.key), rangeEnd: Array(request.perm.rangeEnd))
@@ -227,7 +251,8 @@ final class AuthService {
     }
 
     func revokeRange(
-        _ request: Etcdserverpb_AuthRoleRevokePermissionRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
+        _ request: Etcdserverpb_AuthRoleRevokePermissionRequest, _ caller: Caller,
+        _ completion: @escaping UnaryCompletion
     ) {
         let range = KeyRange(key: Array(request.key), rangeEnd: Array(request.rangeEnd))
         change(.revokeRange(range, from: AuthName(request.role.utf8)), caller, completion)
@@ -252,7 +277,8 @@ extension AuthName {
 }
 
 extension V3Error {
-    /// The error as etcd 3.5's maintenance service returns it: the auth package's internal message, with the code Unknown.
+    /// The error as etcd 3.5's maintenance service returns it: the auth package's internal message, with the code
+    /// Unknown.
     var untranslated: V3Error {
         switch self {
         case .permissionDenied: V3Error(.unknown, "auth: permission denied")

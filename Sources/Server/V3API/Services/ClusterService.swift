@@ -33,7 +33,8 @@ final class ClusterService {
         }
     }
 
-    func remove(_ request: Etcdserverpb_MemberRemoveRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
+    func remove(_ request: Etcdserverpb_MemberRemoveRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion)
+    {
         change(.remove(request.id), request.id, completion)
     }
 
@@ -47,7 +48,9 @@ final class ClusterService {
         change(.update(request.id, peerURLs: urls), request.id, completion)
     }
 
-    func promote(_ request: Etcdserverpb_MemberPromoteRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
+    func promote(
+        _ request: Etcdserverpb_MemberPromoteRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
+    ) {
         let completion: UnaryCompletion = { [context] result in
             switch result {
             case .success: context.metrics.counts.promotions += 1
@@ -121,7 +124,8 @@ extension Etcdserverpb_Member {
 }
 
 extension V3Error {
-    /// Maps a rejected membership change to the exact etcd error that clients know, since its message carries extra detail.
+    /// Maps a rejected membership change to the exact etcd error that clients know, since its message carries extra
+    /// detail.
     fileprivate init(rejection text: String) {
         let known: [V3Error] = [.tooFewStarted, .unhealthy]
         if let known = known.first(where: { text.hasPrefix($0.message) }) {

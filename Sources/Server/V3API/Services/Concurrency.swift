@@ -2,8 +2,8 @@ import APICommon
 import MVCC
 import ReplicaCore
 
-/// The building blocks of locks and elections. Like etcd's `concurrency` package, they use ordinary KV operations, so other
-/// clients see the same keys. Confined to the event loop.
+/// The building blocks of locks and elections. Like etcd's `concurrency` package, they use ordinary KV operations, so
+/// other clients see the same keys. Confined to the event loop.
 final class Concurrency {
     typealias Completion<Value> = (Result<Value, V3Error>) -> Void
     typealias TxnOutcome = (succeeded: Bool, [OperationResult], revision: Int64)
@@ -16,7 +16,8 @@ final class Concurrency {
     init(_ context: ServiceContext) { self.context = context }
 
     /// A request for the oldest or newest key under `prefix`, by create revision.
-    static func range(below prefix: [UInt8], order: RangeRequest.Order, createdUpTo revision: Int64 = 0) -> RangeRequest {
+    static func range(below prefix: [UInt8], order: RangeRequest.Order, createdUpTo revision: Int64 = 0) -> RangeRequest
+    {
         var request = RangeRequest(KeyRange(prefix, .end(ofPrefix: prefix)))
         request.order = order
         request.target = .created
@@ -40,7 +41,8 @@ final class Concurrency {
 
     /// Runs `proceed` if the caller has the permissions, now or once this member has caught up.
     private func whenAllowed<Value>(
-        _ operation: Operation, _ caller: Caller, else reject: @escaping Completion<Value>, _ proceed: @escaping () -> Void
+        _ operation: Operation, _ caller: Caller, else reject: @escaping Completion<Value>,
+        _ proceed: @escaping () -> Void
     ) {
         let isAllowed = { [context] in context.authorizer.mayStillRead(caller, operation) }
         if isAllowed() { return proceed() }
@@ -55,13 +57,17 @@ final class Concurrency {
     func change(_ txn: Txn, _ caller: Caller, isCleanup: Bool = false, _ body: @escaping Completion<TxnOutcome>) {
         if isCleanup { return propose(txn, caller, holding: nil, body) }
         // The transaction repeats the key and the value.
-        context.lockWrites.enter(caller, on: context.loop, bytes: 1024 + 4 * caller.trace.requestBytes) { [self] place in
-            // Apply would deny it too, but only after the key and the value have gone into every member's log and history.
+        context.lockWrites.enter(caller, on: context.loop, bytes: 1024 + 4 * caller.trace.requestBytes) {
+            [self] place in
+            // Apply would deny it too, but only after the key and the value have gone into every member's log and
+            // history.
             whenAllowed(.txn(txn), caller, else: body) { self.propose(txn, caller, holding: place, body) }
         }
     }
 
-    private func propose(_ txn: Txn, _ caller: Caller, holding place: AnyObject?, _ body: @escaping Completion<TxnOutcome>) {
+    private func propose(
+        _ txn: Txn, _ caller: Caller, holding place: AnyObject?, _ body: @escaping Completion<TxnOutcome>
+    ) {
         var bytes: Int?
         for case .put(let put) in txn.success + txn.failure { bytes = (bytes ?? 0) + put.key.count + put.value.count }
         do throws(V3Error) {
@@ -136,8 +142,8 @@ final class Concurrency {
 
     /// Writes the key of `lease` under `name`, and withdraws it if the call is cancelled.
     ///
-    /// Unlike in etcd, a repeated call writes the key again. It keeps its position, and the earlier call can no longer withdraw it.
-    /// That is unnecessary if this member has granted the earlier call.
+    /// Unlike in etcd, a repeated call writes the key again. It keeps its position, and the earlier call can no longer
+    /// withdraw it. That is unnecessary if this member has granted the earlier call.
     func claim(_ name: [UInt8], value: [UInt8], lease: Int64, _ caller: Caller, _ body: @escaping Completion<Claim>) {
         let key = Self.key(name, lease: lease)
         var put = PutRequest(key: key, value: value)
@@ -188,38 +194,45 @@ final class Concurrency {
         }
     }
 
-    /// Reports the claim and the current revision if the key still exists as it was created. While a call waits, its lease may
-    /// expire, and another call may create the key again at the end of the queue.
+    /// Reports the claim and the current revision if the key still exists as it was created. While a call waits, its
+    /// lease may expire, and another call may create the key again at the end of the queue.
     func confirmOwnership(
         of claim: Claim, otherwise lost: V3Error, _ caller: Caller, _ body: @escaping Completion<(Claim, Int64)>
     ) {
         read(RangeRequest(KeyRange(claim.key)), caller) { [context] result in
-            if case .success((let found?, _)) = result, found.created == claim.created, claim.isWritten, !caller.isCancelled {
+            if case .success((let found?, _)) = result, found.created == claim.created, claim.isWritten,
+                !caller.isCancelled
+            {
                 caller.undoOnCancel = nil
                 context.shared.grantedClaims.add(claim.key, writtenAt: claim.revision)
             }
             body(
-                result.flatMap { found, current in found?.created == claim.created ? .success((claim, current)) : .failure(lost) }
+                result.flatMap { found, current in
+                    found?.created == claim.created ? .success((claim, current)) : .failure(lost)
+                }
             )
         }
     }
 
-    func delete(_ key: [UInt8], createdAt revision: Int64? = nil, _ caller: Caller, _ body: @escaping Completion<Int64>) {
+    func delete(_ key: [UInt8], createdAt revision: Int64? = nil, _ caller: Caller, _ body: @escaping Completion<Int64>)
+    {
         let compares = revision.map { [Compare(KeyRange(key), .equal, .created($0))] } ?? []
         change(Self.deletion(key, if: compares), caller) { result in
             body(result.map { $0.revision })
         }
     }
 
-    /// Deletes the key of a call that was cancelled or has failed, unless it has been written since. A member may notice the
-    /// cancellation only after the client has repeated the call on another member and was granted the lock there.
+    /// Deletes the key of a call that was cancelled or has failed, unless it has been written since. A member may
+    /// notice the cancellation only after the client has repeated the call on another member and was granted the lock
+    /// there.
     ///
-    /// A key that an earlier call created is deleted only if an older key precedes it. Otherwise it holds the lock or the
-    /// leadership, and the client of the earlier call may rely on that.
+    /// A key that an earlier call created is deleted only if an older key precedes it. Otherwise it holds the lock or
+    /// the leadership, and the client of the earlier call may rely on that.
     func withdraw(_ claim: Claim, _ caller: Caller) {
         guard claim.isWritten else { return }
         let deletion = Self.deletion(claim.key, if: [Compare(KeyRange(claim.key), .equal, .modified(claim.revision))])
-        let isOldest = Compare(KeyRange(claim.prefix, .end(ofPrefix: claim.prefix)), .greater, .created(claim.created - 1))
+        let isOldest = Compare(
+            KeyRange(claim.prefix, .end(ofPrefix: claim.prefix)), .greater, .created(claim.created - 1))
         let isNew = claim.created == claim.revision
         change(isNew ? deletion : Txn(compares: [isOldest], failure: [.txn(deletion)]), caller, isCleanup: true) {
             [self] result in
@@ -243,7 +256,9 @@ final class Concurrency {
 
 extension MVCCResult {
     /// etcd's locks and elections return the errors of the store without their codes.
-    fileprivate var withoutCode: Result<(Value, revision: Int64), V3Error> { Result(catching: get).mapError(\.withoutCode) }
+    fileprivate var withoutCode: Result<(Value, revision: Int64), V3Error> {
+        Result(catching: get).mapError(\.withoutCode)
+    }
 }
 
 extension KeyRange {
@@ -280,7 +295,8 @@ final class KeyWatch: MVCCWatchSink {
 
     /// - Parameter handler: Returns true to keep watching.
     static func start(
-        _ context: ServiceContext, _ range: KeyRange, since: Int64, _ caller: Caller, _ handler: @escaping (Update) -> Bool
+        _ context: ServiceContext, _ range: KeyRange, since: Int64, _ caller: Caller,
+        _ handler: @escaping (Update) -> Bool
     ) {
         guard caller.keep(range.excessBytes) else {
             _ = handler(.ended(.tooManyRequests))
@@ -295,7 +311,8 @@ final class KeyWatch: MVCCWatchSink {
         context.kv.add(request, to: stream)
     }
 
-    private init(_ context: ServiceContext, _ range: KeyRange, _ caller: Caller, _ handler: @escaping (Update) -> Bool) {
+    private init(_ context: ServiceContext, _ range: KeyRange, _ caller: Caller, _ handler: @escaping (Update) -> Bool)
+    {
         self.context = context
         self.range = range
         self.caller = caller

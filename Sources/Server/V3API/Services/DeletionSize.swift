@@ -3,8 +3,8 @@ import MVCC
 
 /// The keys that a range deletion covers, and the disk space that it needs.
 ///
-/// A deletion is written in one transaction. If that does not fit on the disk after the entry is committed, the member can write
-/// nothing else, not even a compaction, until the disk is enlarged.
+/// A deletion is written in one transaction. If that does not fit on the disk after the entry is committed, the member
+/// can write nothing else, not even a compaction, until the disk is enlarged.
 struct DeletionSize {
     private var keys: Int64 = 0
     /// 0 if the keys were only counted.

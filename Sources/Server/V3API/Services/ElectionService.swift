@@ -5,8 +5,8 @@ import MVCC
 import NIOCore
 import ReplicaRuntime
 
-/// `v3electionpb.Election`. The candidate whose key under the election name was created first is the leader, and that key holds
-/// the proclaimed value.
+/// `v3electionpb.Election`. The candidate whose key under the election name was created first is the leader, and that
+/// key holds the proclaimed value.
 final class ElectionService {
     private let context: ServiceContext
     private let concurrency: Concurrency
@@ -22,7 +22,8 @@ final class ElectionService {
 
     func campaign(_ request: V3electionpb_CampaignRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         let name = Array(request.name)
-        concurrency.acquire(name, value: Array(request.value), lease: request.lease, otherwise: Self.notLeader, caller) {
+        concurrency.acquire(name, value: Array(request.value), lease: request.lease, otherwise: Self.notLeader, caller)
+        {
             [context] result in
             completion(
                 result.map { claim, _ in
@@ -81,7 +82,8 @@ final class ObserveCall: RequestStream {
     private let responseStream: any ResponseStream
     private var prefix: [UInt8]?
     private let admission: EventAdmission
-    /// Whether a value could not be sent. The call then keeps and watches nothing, and reads the latest value when it can send.
+    /// Whether a value could not be sent. The call then keeps and watches nothing, and reads the latest value when it
+    /// can send.
     private var isBehind = false
 
     init(_ context: ServiceContext, _ caller: Caller, _ responseStream: any ResponseStream) {
@@ -123,7 +125,9 @@ final class ObserveCall: RequestStream {
             case .missed: readLeader()
             case .event(let event, _):
                 if event.isDeletion { return true }
-                if send(event.state, event.state.modified) { watchLeader(event.state.key, since: event.state.modified + 1) }
+                if send(event.state, event.state.modified) {
+                    watchLeader(event.state.key, since: event.state.modified + 1)
+                }
             }
             return false
         }

@@ -25,7 +25,8 @@ final class EventAdmission {
     private var isWaiting: Bool { caller.account?.isWaiting(for: .response) == true }
     var isOpen: Bool { responseStream.isWritable && !isWaiting }
 
-    /// Whether `bytes` may be sent now; `release` must follow. If not, the handler's `responsesBecameWritable` is called later.
+    /// Whether `bytes` may be sent now; `release` must follow. If not, the handler's `responsesBecameWritable` is
+    /// called later.
     func admits(_ bytes: Int, of watch: Int64 = 0, orResumes handler: some RequestStream) -> Bool {
         guard isOpen else { return false }
         if bytes <= MemoryAccount.smallResponseBytes, caller.account?.hasUnsentBytes != true { return true }

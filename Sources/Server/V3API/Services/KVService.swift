@@ -50,8 +50,8 @@ final class KVService {
         }
     }
 
-    /// Applying a deletion counts its keys, and later writes wait for that. A read counts them beside other requests, and leaves
-    /// the counts in an index.
+    /// Applying a deletion counts its keys, and later writes wait for that. A read counts them beside other requests,
+    /// and leaves the counts in an index.
     ///
     /// - Parameters:
     ///   - readsKeys: Also sums up the lengths of the keys, which is slower.
@@ -143,11 +143,15 @@ final class KVService {
         if message.readableBytes > context.settings.maxRequestBytes { throw .requestTooLarge }
     }
 
-    private func read(_ operation: Operation, isSerializable: Bool, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
-        PagedRead(operation, context, caller, UnaryReadResponse(context, completion)).start(isSerializable: isSerializable)
+    private func read(
+        _ operation: Operation, isSerializable: Bool, _ caller: Caller, _ completion: @escaping UnaryCompletion
+    ) {
+        PagedRead(operation, context, caller, UnaryReadResponse(context, completion)).start(
+            isSerializable: isSerializable)
     }
 
-    /// The size of a write with `ignore_value` is known only when it is applied, so few at a time may be past the check of the quota.
+    /// The size of a write with `ignore_value` is known only when it is applied, so few at a time may be past the check
+    /// of the quota.
     private func copyValues(_ operation: Operation, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         caller.waitForTurn(at: context.shared.valueCopies, on: context.loop) { [self] permit in
             do throws(V3Error) { try context.checkAlarms(adds: 0) } catch { return completion(.failure(error)) }
@@ -160,13 +164,19 @@ final class KVService {
         context.withdraw(propose(operation, caller, completion), onCancelOf: caller)
     }
 
-    private func propose(_ operation: Operation, _ caller: Caller, _ completion: @escaping UnaryCompletion) -> RequestToken {
+    private func propose(_ operation: Operation, _ caller: Caller, _ completion: @escaping UnaryCompletion)
+        -> RequestToken
+    {
         context.noteRequest(operation, isReadOnly: false, by: caller)
         return context.kv.propose(.operation(operation), client: caller.client) { [context] result in
             if case .done(.responseTooLarge, _) = result { return completion(.failure(.appliedResponseTooLarge)) }
             completion(
                 context.makeResponse(result) { outcome, header in
-                    if case .operation(let result) = outcome { result.encoded(header) } else { ByteBuffer(header: header) }
+                    if case .operation(let result) = outcome {
+                        result.encoded(header)
+                    } else {
+                        ByteBuffer(header: header)
+                    }
                 })
         }
     }

@@ -43,19 +43,24 @@ final class LeaseService {
     {
         if request.id == 0 { throw .leaseNotFound }
         try context.checkAlarms(adds: nil)
-        // Apply checks permissions too, but a revoke in the leader's log already suspends the lease's renewal and expiry.
+        // Apply checks permissions too, but a revoke in the leader's log already suspends the lease's renewal and
+        // expiry.
         context.admitChange(checking: [request.id], by: caller) { [context] error, _ in
             if let error { return completion(.failure(error)) }
-            let token = context.kv.propose(.revoke(leases: [request.id], isExpiry: false), client: caller.client) { result in
+            let token = context.kv.propose(.revoke(leases: [request.id], isExpiry: false), client: caller.client) {
+                result in
                 completion(context.makeResponse(result) { _, header in ByteBuffer(header: header) })
             }
             context.withdraw(token, onCancelOf: caller)
         }
     }
 
-    func timeToLive(_ request: Etcdserverpb_LeaseTimeToLiveRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
+    func timeToLive(
+        _ request: Etcdserverpb_LeaseTimeToLiveRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
+    ) {
         lookups.enter(caller, on: context.loop) { [self] place in
-            context.leaseAuthorizer.check(caller, may: .read, leases: request.keys ? [request.id] : []) { [self] error in
+            context.leaseAuthorizer.check(caller, may: .read, leases: request.keys ? [request.id] : []) {
+                [self] error in
                 if let error { return completion(.failure(error)) }
                 context.kv.timeToLive(lease: request.id, keys: request.keys ? .all : nil) { [self] result in
                     extendLifetime(place)
@@ -72,7 +77,9 @@ final class LeaseService {
         buffer.writeField(3, time?.remainingSeconds ?? -1)
         buffer.writeField(4, time?.grantedSeconds ?? 0)
         for key in time?.keys ?? [] {
-            guard context.authorizer.mayStillRead(caller.identity, KeyRange(key)) else { return .failure(.permissionDenied) }
+            guard context.authorizer.mayStillRead(caller.identity, KeyRange(key)) else {
+                return .failure(.permissionDenied)
+            }
             buffer.writeField(5, key)
         }
         return .success(buffer)
@@ -83,7 +90,8 @@ final class LeaseService {
     }
 
     private func list(_ caller: Caller, holding place: AnyObject, _ completion: @escaping UnaryCompletion) {
-        // The list is linearizable: another member may have acknowledged a grant or a revoke that is not applied here yet.
+        // The list is linearizable: another member may have acknowledged a grant or a revoke that is not applied here
+        // yet.
         let token = context.kv.waitForReadIndex { [self] failure in
             if let failure { return completion(.failure(V3Error(failure))) }
             let respond = { [context] (listing: Listing) in
@@ -102,7 +110,9 @@ final class LeaseService {
     private func makeListing(completion: @escaping (Listing) -> Void) {
         context.kv.listLeases { [context] list in
             let start = ByteBuffer(header: context.header)
-            BackgroundPool.requests.run(on: context.loop, { Self.encode(list(), after: start) }) { completion($0.get()) }
+            BackgroundPool.requests.run(on: context.loop, { Self.encode(list(), after: start) }) {
+                completion($0.get())
+            }
         }
     }
 

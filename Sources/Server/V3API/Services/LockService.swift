@@ -15,7 +15,9 @@ final class LockService {
 
     func lock(_ request: V3lockpb_LockRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         let expired = V3Error(.unknown, "mutex: session is expired")
-        concurrency.acquire(Array(request.name), lease: request.lease, otherwise: expired, withdrawsAfterError: true, caller) {
+        concurrency.acquire(
+            Array(request.name), lease: request.lease, otherwise: expired, withdrawsAfterError: true, caller
+        ) {
             [context] result in
             completion(
                 result.map { claim, revision in

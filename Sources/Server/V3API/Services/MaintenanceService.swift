@@ -47,7 +47,9 @@ final class MaintenanceService {
                 case .none, .UNRECOGNIZED: nil
                 }
             func respond(_ alarms: [MemberAlarm]) { completion(.success(Self.alarms(alarms, context.header))) }
-            if request.action == .get { return respond(context.reportedAlarms.filter { kind == nil || $0.kind == kind }) }
+            if request.action == .get {
+                return respond(context.reportedAlarms.filter { kind == nil || $0.kind == kind })
+            }
             guard let kind else { return respond([]) }
             let member = request.memberID
             let alarm = MemberAlarm(member: member, kind: kind)
@@ -76,7 +78,9 @@ final class MaintenanceService {
     }
 
     /// Free space is reclaimed automatically. This call does it now, and erases the remains of deleted values.
-    func defragment(_ request: Etcdserverpb_DefragmentRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
+    func defragment(
+        _ request: Etcdserverpb_DefragmentRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
+    ) {
         caller.waitForTurn(at: context.shared.defragmentations, on: context.loop) { [context] permit in
             context.cluster.reclaimSpace(awaitsCompaction: false) { reason in
                 // The work outlives a client that gives up.
@@ -118,7 +122,9 @@ final class MaintenanceService {
         }
     }
 
-    func moveLeader(_ request: Etcdserverpb_MoveLeaderRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
+    func moveLeader(
+        _ request: Etcdserverpb_MoveLeaderRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion
+    ) {
         guard context.replica.status.isLeader else { return completion(.failure(.notLeader)) }
         guard context.replica.members.contains(where: { $0.id == request.targetID && !$0.isLearner }) else {
             return completion(.failure(.badTransferee))
@@ -134,7 +140,8 @@ final class MaintenanceService {
     }
 
     /// The files are not in etcd's format, so there is no release to downgrade to.
-    func downgrade(_ request: Etcdserverpb_DowngradeRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
+    func downgrade(_ request: Etcdserverpb_DowngradeRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion)
+    {
         completion(.failure(request.action == .cancel ? .noDowngrade : .downgradeTargetInvalid))
     }
 }

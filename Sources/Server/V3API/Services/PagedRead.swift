@@ -17,8 +17,8 @@ protocol PageConsumer: AnyObject {
 
 /// Takes the `ReadCursor` of a client's call through its steps, within the memory budget.
 ///
-/// A read is charged for each page that it keeps. If one does not fit, it gives up all, and reads on only to learn its size. Then it
-/// waits for that without holding anything, and starts again.
+/// A read is charged for each page that it keeps. If one does not fit, it gives up all, and reads on only to learn its
+/// size. Then it waits for that without holding anything, and starts again.
 final class PagedRead {
     let cursor: ReadCursor
     private let context: ServiceContext
@@ -48,7 +48,11 @@ final class PagedRead {
                 do throws(V3Error) { try handle(result) } catch { consumer.fail(error) }
             }
             // The response to a write must not queue behind the pages of all lists.
-            if case .done(let page, _) = result, page.bytes > 64 << 10 { context.replica.scheduleBulkWork(run) } else { run() }
+            if case .done(let page, _) = result, page.bytes > 64 << 10 {
+                context.replica.scheduleBulkWork(run)
+            } else {
+                run()
+            }
         }
         context.withdraw(token, onCancelOf: caller)
     }
@@ -85,9 +89,11 @@ final class PagedRead {
     private func addSize(of page: ReadPage) throws(V3Error) -> Int {
         let budget = context.budget
         let earlierRanges = size.ofEndedRanges
-        size.bytes = (consumer.isStream ? 0 : size.bytes) + (page.bytes + 32 * page.pieces.count) * caller.responseCopies
+        size.bytes =
+            (consumer.isStream ? 0 : size.bytes) + (page.bytes + 32 * page.pieces.count) * caller.responseCopies
         for case .range(let found, let isLast) in page.pieces {
-            // A small transaction can read the same keys thousands of times, whereas one range is no larger than the store.
+            // A small transaction can read the same keys thousands of times, whereas one range is no larger than the
+            // store.
             guard earlierRanges <= budget.maxBytes else { throw .readTooLarge }
             size.bytes -= ReadPage.bytesSavedPerKey * found.keyValues.count
             if isLast { size.ofEndedRanges = size.bytes }
@@ -97,7 +103,8 @@ final class PagedRead {
     }
 
     private func hasRoom(for bytes: Int) -> Bool {
-        guard bytes > MemoryAccount.smallResponseBytes, let account = caller.account, !account.reserve(.response, bytes) else {
+        guard bytes > MemoryAccount.smallResponseBytes, let account = caller.account, !account.reserve(.response, bytes)
+        else {
             return true
         }
         // The keys may have grown during the wait, and every read must end.
@@ -118,7 +125,8 @@ final class PagedRead {
     }
 }
 
-/// The response to `Range`, or to a `Txn` that only reads. gRPC sends its length first, so it is built whole, but only once.
+/// The response to `Range`, or to a `Txn` that only reads. gRPC sends its length first, so it is built whole, but only
+/// once.
 final class UnaryReadResponse: PageConsumer {
     private let context: ServiceContext
     private let completion: UnaryCompletion
@@ -182,7 +190,8 @@ final class RangeStreamCall: RequestStream, PageConsumer {
 
     /// As in etcd, the first message has ten keys, and each further one twice as many.
     private func limitNextPage() {
-        read?.cursor.pageLimit = RangeLimit(keys: min(sentKeys + 10, RangeLimit.page.keys), bytes: RangeLimit.page.bytes)
+        read?.cursor.pageLimit = RangeLimit(
+            keys: min(sentKeys + 10, RangeLimit.page.keys), bytes: RangeLimit.page.bytes)
     }
 
     func responsesBecameWritable() { if responseStream.isWritable { endPause()?.readNextPage() } }
@@ -215,7 +224,9 @@ final class RangeStreamCall: RequestStream, PageConsumer {
         if sentKeys > 0 { limitNextPage() } else if page.cursorBytes > 0 { read?.cursor.pageLimit = .page }
         if responseStream.isWritable { return true }
         paused = read
-        pinTimer = context.loop.assumeIsolated().scheduleTask(deadline: pinDeadline) { [self] in paused?.cursor.pin = nil }
+        pinTimer = context.loop.assumeIsolated().scheduleTask(deadline: pinDeadline) { [self] in
+            paused?.cursor.pin = nil
+        }
         caller.onCancel { [self] in _ = endPause() }
         return false
     }

@@ -8,8 +8,8 @@ import ReplicaCore
 import ReplicaRuntime
 import Synchronization
 
-/// `Maintenance.Snapshot`: streams a hot backup in chunks, followed by the SHA-256 of all data, as etcd does. Each chunk is read
-/// on the thread pool after the client has accepted the previous one.
+/// `Maintenance.Snapshot`: streams a hot backup in chunks, followed by the SHA-256 of all data, as etcd does. Each
+/// chunk is read on the thread pool after the client has accepted the previous one.
 final class SnapshotCall: RequestStream {
     private let context: ServiceContext
     private let caller: Caller
@@ -43,7 +43,8 @@ final class SnapshotCall: RequestStream {
     func receive(_ message: ByteBuffer) {
         if isStarted { return }
         isStarted = true
-        // Register first: the backup may complete immediately, and a handler set after the call has ended is never cleared.
+        // Register first: the backup may complete immediately, and a handler set after the call has ended is never
+        // cleared.
         caller.onCancel { [self] in
             if let token { context.replica.withdraw(token) }
             cancellation.isCancelled.store(true, ordering: .relaxed)
@@ -92,7 +93,9 @@ final class SnapshotCall: RequestStream {
 
     private func startSending() {
         let call = NIOLoopBound(self, eventLoop: context.loop)
-        task = context.loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in call.value.evictIfSlow() }
+        task = context.loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in
+            call.value.evictIfSlow()
+        }
         sendNext()
     }
 

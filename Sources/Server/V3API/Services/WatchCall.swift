@@ -7,8 +7,8 @@ import NIOCore
 import ReplicaCore
 import ReplicaRuntime
 
-/// `etcdserverpb.Watch`: one stream with any number of watches. The replica delivers everything in order, and this type encodes
-/// it.
+/// `etcdserverpb.Watch`: one stream with any number of watches. The replica delivers everything in order, and this type
+/// encodes it.
 final class WatchCall: RequestStream, GuardedCall {
     private struct Watch {
         /// The watch ID that the client sees.
@@ -28,8 +28,8 @@ final class WatchCall: RequestStream, GuardedCall {
     private let responseStream: any ResponseStream
     private let admission: EventAdmission
     private var stream: WatchStreamToken?
-    /// Keyed by the number that the replica knows, which is never reused. A watch ID, in contrast, is free as soon as its watch
-    /// is cancelled.
+    /// Keyed by the number that the replica knows, which is never reused. A watch ID, in contrast, is free as soon as
+    /// its watch is cancelled.
     private var watches: [Int64: Watch] = [:]
     private var numbers: [Int64: Int64] = [:]
     /// The highest number of watches so far. A stream's tables never shrink, so each slot stays charged until it ends.
@@ -41,13 +41,14 @@ final class WatchCall: RequestStream, GuardedCall {
     private var unchecked: [Int64]? = []
     private var nextID: Int64 = 0
     private var lastNumber: Int64 = 0
-    /// The last watch whose creation was reported, and the rejections queued after later ones. Clients rely on create responses
-    /// being in request order.
+    /// The last watch whose creation was reported, and the rejections queued after later ones. Clients rely on create
+    /// responses being in request order.
     private var lastReportedNumber: Int64 = 0
     private var rejections: Deque<(after: Int64, response: ByteBuffer)> = []
     /// The watches that have lost their permission and whose cancellation the replica has not reported yet.
     private var revokedCount = 0
-    /// 1 while the replica owes a progress response, and 2 if further requests have arrived since. Those share the next response.
+    /// 1 while the replica owes a progress response, and 2 if further requests have arrived since. Those share the next
+    /// response.
     private var pendingProgressResponses = 0
     private var isPaused = false
     private var mustResume = false
@@ -264,8 +265,8 @@ extension WatchCall: MVCCWatchSink {
         }
     }
 
-    /// Sends encoded events as one response, or as its fragments. Those are sent together: etcd's client loses events if another
-    /// watch's response comes between them.
+    /// Sends encoded events as one response, or as its fragments. Those are sent together: etcd's client loses events
+    /// if another watch's response comes between them.
     private func send(_ parts: [OutputPiece], to watch: Watch, revision: Int64) {
         let fragments = watch.isFragmented ? split(parts[...], by: \.bytes.readableBytes) : [parts[...]]
         for fragment in fragments {
@@ -296,7 +297,9 @@ extension WatchCall: MVCCWatchSink {
         var parts: [OutputPiece] = []
         for run in split(events, by: { $0.field(for: watch.options).readableBytes }) {
             let encoding = context.events.encoding(of: run, for: watch.options, as: responseStream.eventFormat)
-            let part = caller.account == nil ? OutputPiece(encoding.bytes) : caller.account?.share(encoding.bytes, of: encoding)
+            let part =
+                caller.account == nil
+                ? OutputPiece(encoding.bytes) : caller.account?.share(encoding.bytes, of: encoding)
             guard let part else {
                 context.budget.recordEviction()
                 finish(.timedOut)
@@ -315,7 +318,8 @@ extension WatchCall: MVCCWatchSink {
 
     func endHolding(watch number: Int64, sendingAt revision: Int64?) {
         defer { admission.release(after: number) }
-        guard let (parts, events) = held.removeValue(forKey: number), let revision, let watch = permittedWatch(number) else {
+        guard let (parts, events) = held.removeValue(forKey: number), let revision, let watch = permittedWatch(number)
+        else {
             return
         }
         context.metrics.counts.eventsSent &+= UInt64(events)
@@ -324,7 +328,8 @@ extension WatchCall: MVCCWatchSink {
 
     func progress(watch: Int64?, revision: Int64) {
         if let watch, permittedWatch(watch) == nil { return }
-        // The events of a revoked watch are dropped, so a notification must not cover it. The request follows its cancellation.
+        // The events of a revoked watch are dropped, so a notification must not cover it. The request follows its
+        // cancellation.
         if watch == nil, revokedCount > 0, let stream { return context.kv.requestProgress(of: stream) }
         responseStream.send(makeResponse(watch.flatMap { watches[$0]?.id } ?? -1, revision: revision))
         guard watch == nil, pendingProgressResponses > 0 else { return }

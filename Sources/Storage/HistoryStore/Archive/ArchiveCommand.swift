@@ -21,8 +21,8 @@ package struct ArchiveCommand: Sendable {
         children.withLockIfAvailable { _ in while waitpid(-1, nil, WNOHANG) > 0 {} }
     }
 
-    /// - Parameter isInteractive: Whether the command shares the caller's terminal, so that it can ask for a passphrase and be
-    ///   interrupted. It then has no time limit.
+    /// - Parameter isInteractive: Whether the command shares the caller's terminal, so that it can ask for a passphrase
+    ///   and be interrupted. It then has no time limit.
     package init(_ template: String, isInteractive: Bool = false) {
         self.template = template
         self.isInteractive = isInteractive
@@ -37,7 +37,9 @@ package struct ArchiveCommand: Sendable {
         var quoting = ShellQuoting()
         while let character = rest.popFirst() {
             quoting.advance(over: character)
-            if character == "%", let replacement = rest.first.flatMap({ ["p": quoting.escape(path), "f": name, "%": "%"][$0] }) {
+            if character == "%",
+                let replacement = rest.first.flatMap({ ["p": quoting.escape(path), "f": name, "%": "%"][$0] })
+            {
                 text += replacement
                 rest.removeFirst()
             } else {
@@ -47,8 +49,8 @@ package struct ArchiveCommand: Sendable {
         return text
     }
 
-    /// Blocks until the command has ended, and throws unless its status is 0. The error omits the command, which may contain a
-    /// password.
+    /// Blocks until the command has ended, and throws unless its status is 0. The error omits the command, which may
+    /// contain a password.
     package func run(path: String, name: String, _ cancellation: CancellationToken) throws(StorageError) {
         try Self.children.withLock { (_) throws(StorageError) in try runAlone(path: path, name: name, cancellation) }
     }
@@ -95,7 +97,8 @@ package struct ArchiveCommand: Sendable {
         return String(cString: directory) + "/" + path
     }
 
-    /// Starts a shell without the caller's descriptors and signal settings. Its own process group lets a timeout kill its children.
+    /// Starts a shell without the caller's descriptors and signal settings. Its own process group lets a timeout kill
+    /// its children.
     private func spawn(_ text: String, output: Int32) throws(StorageError) -> pid_t {
         var actions = posix_spawn_file_actions_t()
         var attributes = posix_spawnattr_t()
@@ -118,7 +121,8 @@ package struct ArchiveCommand: Sendable {
         posix_spawnattr_setsigmask(&attributes, &none)
         posix_spawnattr_setsigdefault(&attributes, &all)
         posix_spawnattr_setflags(
-            &attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | (isInteractive ? 0 : POSIX_SPAWN_SETPGROUP)))
+            &attributes,
+            Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | (isInteractive ? 0 : POSIX_SPAWN_SETPGROUP)))
         let arguments = [strdup("/bin/sh"), strdup("-c"), strdup(text)]
         defer { for argument in arguments { free(argument) } }
         var pid: pid_t = 0

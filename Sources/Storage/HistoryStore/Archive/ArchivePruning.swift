@@ -4,20 +4,23 @@ import StorageFiles
 
 /// The removal of the files of one timeline that no restore within the retention needs.
 ///
-/// It removes only what precedes a base snapshot that it has restored itself. So pruners need no lock: whichever of them chooses
-/// the newest base, none removes that base or anything after it. See "Pruning" in docs/architecture/history.md.
+/// It removes only what precedes a base snapshot that it has restored itself. So pruners need no lock: whichever of
+/// them chooses the newest base, none removes that base or anything after it. See "Pruning" in
+/// docs/architecture/history.md.
 package struct ArchivePruning: Sendable {
     package let directory: String
     /// The oldest state that stays restorable; nil if nothing is to be removed.
     package private(set) var kept: HistoryPosition?
-    /// In the order of removal: base snapshots, and then segments, oldest first. An interruption therefore leaves no gap.
+    /// In the order of removal: base snapshots, and then segments, oldest first. An interruption therefore leaves no
+    /// gap.
     package private(set) var files: [HistoryFile] = []
     private var basePath: String?
 
     /// Chooses and verifies the base snapshot, and changes nothing.
     ///
     /// - Parameter now: Nanoseconds since 1970 UTC.
-    package init(_ timeline: ArchivedTimeline, retention: Int64, now: Int64, progress: ProgressReport? = nil) throws(StorageError)
+    package init(_ timeline: ArchivedTimeline, retention: Int64, now: Int64, progress: ProgressReport? = nil)
+        throws(StorageError)
     {
         directory = timeline.directory
         guard timeline.whole == nil else {
@@ -36,7 +39,8 @@ package struct ArchivePruning: Sendable {
             if age.nanoseconds >= retention, base.time <= limit { expired.append(base) }
         }
         guard let newest = expired.first else { return }
-        // The time of a base says nothing about the files before it if a clock was wrong, or an old data directory was put back.
+        // The time of a base says nothing about the files before it if a clock was wrong, or an old data directory was
+        // put back.
         let young = try Self.firstFile(before: newest, of: timeline, laterThan: limit, end: end.time)
         if let base = expired.first(where: { young?.file.precedes($0) != true }) {
             files = timeline.listed.filter { $0.precedes(base) }.sorted {
@@ -45,7 +49,7 @@ package struct ArchivePruning: Sendable {
             if !files.isEmpty {
                 kept = base
                 basePath = try Self.restoreBase(at: base.index, of: timeline, progress)
-             }
+            }
         }
         // Such a file may not expire for years, so the operator has to know.
         if files.isEmpty, let young, young.time > end.time {
@@ -56,8 +60,11 @@ package struct ArchivePruning: Sendable {
         }
     }
 
-    /// The base snapshots whose times ascend up to `end`. The others had a wrong clock, and would add time that never passed.
-    private static func basesInOrder(of timeline: ArchivedTimeline, upTo end: Int64) throws(StorageError) -> [HistoryPosition] {
+    /// The base snapshots whose times ascend up to `end`. The others had a wrong clock, and would add time that never
+    /// passed.
+    private static func basesInOrder(of timeline: ArchivedTimeline, upTo end: Int64) throws(StorageError)
+        -> [HistoryPosition]
+    {
         var bases: [HistoryPosition] = []
         for file in timeline.files where file.isBase {
             guard let base = try timeline.position(at: file.start) else { continue }
@@ -66,9 +73,11 @@ package struct ArchivePruning: Sendable {
         return bases
     }
 
-    /// The first file before `base` whose own newest time is after `limit`. A corrupt file restores nothing, and does not count.
+    /// The first file before `base` whose own newest time is after `limit`. A corrupt file restores nothing, and does
+    /// not count.
     ///
-    /// - Parameter end: The time of the last entry. A file that is dated later counts by the time to which the clock was then set.
+    /// - Parameter end: The time of the last entry. A file that is dated later counts by the time to which the clock
+    ///   was then set.
     private static func firstFile(
         before base: HistoryPosition, of timeline: ArchivedTimeline, laterThan limit: Int128, end: Int64
     )
@@ -77,9 +86,13 @@ package struct ArchivePruning: Sendable {
         var corrected: UInt64 = 0
         for file in timeline.listed.sorted(by: { ($0.end, $0.start) < ($1.end, $1.start) }) where file.precedes(base) {
             let time =
-                if file.isBase { try timeline.position(at: file.start)?.time } else { try timeline.header(of: file)?.maxTime }
+                if file.isBase { try timeline.position(at: file.start)?.time } else {
+                    try timeline.header(of: file)?.maxTime
+                }
             if let time, time > end {
-                if file.end > corrected { corrected = try correction(of: file, before: base, of: timeline, upTo: limit) ?? 0 }
+                if file.end > corrected {
+                    corrected = try correction(of: file, before: base, of: timeline, upTo: limit) ?? 0
+                }
                 if file.end <= corrected { continue }
             }
             if let time, time > limit { return (file, time) }
@@ -94,7 +107,8 @@ package struct ArchivePruning: Sendable {
         return nil
     }
 
-    /// The end of the segment that continues `file` without a gap, and records that the clock was set back to `limit` or earlier.
+    /// The end of the segment that continues `file` without a gap, and records that the clock was set back to `limit`
+    /// or earlier.
     private static func correction(
         of file: HistoryFile, before base: HistoryPosition, of timeline: ArchivedTimeline, upTo limit: Int128
     ) throws(StorageError) -> UInt64? {
@@ -107,8 +121,8 @@ package struct ArchivePruning: Sendable {
         return nil
     }
 
-    /// The time from a base snapshot to the end of its timeline. The longest interval between two bases does not count, because it
-    /// may be a clock that was set forward, or a downtime.
+    /// The time from a base snapshot to the end of its timeline. The longest interval between two bases does not count,
+    /// because it may be a clock that was set forward, or a downtime.
     private struct Age {
         private var time: Int64
         private var total: Int128 = 0
@@ -143,7 +157,8 @@ package struct ArchivePruning: Sendable {
             }
             return base.path
         } catch {
-            let remedy = error.writeStall == .diskFull ? "etcliteutl prune with another --scratch-dir" : "etcliteutl verify"
+            let remedy =
+                error.writeStall == .diskFull ? "etcliteutl prune with another --scratch-dir" : "etcliteutl verify"
             throw .rejected(
                 "nothing was removed from \(timeline.path), because the base snapshot at index \(index) could not be verified: "
                     + "\(error). Run \(remedy)")

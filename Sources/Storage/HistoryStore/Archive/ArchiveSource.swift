@@ -2,7 +2,8 @@ import StateStore
 import StateTransfer
 import StorageFiles
 
-/// Makes the files of an archive readable by SQLite: fetches and decompresses each on demand, in bounded temporary space.
+/// Makes the files of an archive readable by SQLite: fetches and decompresses each on demand, in bounded temporary
+/// space.
 ///
 /// `@unchecked Sendable`: it is confined to one thread, like the readers that share it.
 package final class ArchiveSource: @unchecked Sendable {
@@ -28,7 +29,9 @@ package final class ArchiveSource: @unchecked Sendable {
         private var order: ArraySlice<(key: String, bytes: Int)> = []
         private var bytes = 0
 
-        func path(for key: String, maxBytes: Int, create: () throws(StorageError) -> String) throws(StorageError) -> String {
+        func path(for key: String, maxBytes: Int, create: () throws(StorageError) -> String) throws(StorageError)
+            -> String
+        {
             // A replay takes its base snapshot away.
             if let path = paths[key], !FileOperations.isAbsent(path) { return path }
             try trim(to: maxBytes)
@@ -48,8 +51,8 @@ package final class ArchiveSource: @unchecked Sendable {
         }
     }
 
-    /// A command that has failed for this many files in a row is taken to be broken, and is not run for thousands more. Each
-    /// timeline counts alone, because an old one may have another key or be in cold storage.
+    /// A command that has failed for this many files in a row is taken to be broken, and is not run for thousands more.
+    /// Each timeline counts alone, because an old one may have another key or be in cold storage.
     private static let maxFailedFetches = 10
 
     let cancellation: CancellationToken

@@ -5,7 +5,8 @@ import StorageFiles
 
 /// One timeline of an archive, as listed at one moment. It chooses files by their names, and opens as few as it can.
 ///
-/// A name is believed until its file fails to open. The choice is then made again without that file. Confined to one thread.
+/// A name is believed until its file fails to open. The choice is then made again without that file. Confined to one
+/// thread.
 package final class ArchivedTimeline {
     private struct Outline: HistoryExtent {
         let path: String
@@ -51,7 +52,9 @@ package final class ArchivedTimeline {
         for name in names where name.hasPrefix(start) {
             if let file = HistoryFile(name: name) {
                 if file.prefix == prefix { listed.append(file) }
-            } else if !name.hasPrefix("."), name.contains(".db"), !["-journal", ".partial"].contains(where: name.hasSuffix) {
+            } else if !name.hasPrefix("."), name.contains(".db"),
+                !["-journal", ".partial"].contains(where: name.hasSuffix)
+            {
                 ignoredNames.append(name)
                 if let file = HistoryFile(extendedName: name), file.prefix == prefix { encoded.append((file, name)) }
             }
@@ -59,7 +62,8 @@ package final class ArchivedTimeline {
         let present = Set(encoded.isEmpty ? [] : listed.map(\.decompressed))
         for (file, name) in encoded where !present.contains(file) {
             listed.append(file)
-            failures[file] = .rejected("\(directory)/\(name) cannot be read; decompress or decrypt it, or use --restore-command")
+            failures[file] = .rejected(
+                "\(directory)/\(name) cannot be read; decompress or decrypt it, or use --restore-command")
         }
         listed.sort { $0.start < $1.start }
         if let owner {
@@ -129,14 +133,18 @@ package final class ArchivedTimeline {
     }
 
     /// Nil if the segment is unreadable.
-    func header(of file: HistoryFile) throws(StorageError) -> SegmentHeader? { try load(file) ? segments[file]?.header : nil }
+    func header(of file: HistoryFile) throws(StorageError) -> SegmentHeader? {
+        try load(file) ? segments[file]?.header : nil
+    }
 
     /// The state at an index; nil if no readable file has it. Segments are tried first, because they are smaller.
     package func position(at index: UInt64) throws(StorageError) -> HistoryPosition? {
         let covering = listed.filter { $0.start <= index && index <= $0.end }
         for file in covering.filter({ !$0.isBase }) + covering.filter(\.isBase) where try load(file) {
             guard let item = segments[file] else { return bases[file]?.mark.position }
-            if let mark = [item.header.start, item.header.end].first(where: { $0.index == index }) { return mark.position }
+            if let mark = [item.header.start, item.header.end].first(where: { $0.index == index }) {
+                return mark.position
+            }
             do throws(StorageError) { return try item.open().position(at: index).position } catch {
                 try source.requireWorking(for: file.prefix)
                 failures[file] = error
@@ -147,7 +155,8 @@ package final class ArchivedTimeline {
 
     // MARK: Ranges
 
-    /// The extent according to the names. Only the files at the ends of each window and at its first base snapshot are opened.
+    /// The extent according to the names. Only the files at the ends of each window and at its first base snapshot are
+    /// opened.
     package func outline() throws(StorageError) -> any HistoryExtent {
         if let whole { return whole }
         try checkOverlaps()
@@ -175,7 +184,8 @@ package final class ArchivedTimeline {
         }
     }
 
-    /// A command such as `cp %p DIR/` puts all timelines into one directory, where the highest index may be that of an old cluster.
+    /// A command such as `cp %p DIR/` puts all timelines into one directory, where the highest index may be that of an
+    /// old cluster.
     private func requireOneTimeline() throws(StorageError) {
         guard Archive.timeline(of: path) == nil else { return }
         var members = Set<MemberID>()
@@ -188,8 +198,8 @@ package final class ArchivedTimeline {
                 + "and make --archive-command store the files as %f")
     }
 
-    /// A member's segments overlap after a crash, but also if an old copy of its directory has continued the timeline differently.
-    /// The highest index then need not be the newest state, so the last overlaps are checked.
+    /// A member's segments overlap after a crash, but also if an old copy of its directory has continued the timeline
+    /// differently. The highest index then need not be the newest state, so the last overlaps are checked.
     private func checkOverlaps() throws(StorageError) {
         var ends = [MemberID: UInt64]()
         var overlaps = [UInt64]()
@@ -204,7 +214,9 @@ package final class ArchivedTimeline {
     /// Opens the files that have a state in `range`, and checks that they form one history.
     ///
     /// - Parameter withBases: False leaves out the base snapshots that a segment reaches.
-    package func open(_ range: ClosedRange<UInt64> = 0...UInt64.max, withBases: Bool = true, progress: ProgressReport? = nil)
+    package func open(
+        _ range: ClosedRange<UInt64> = 0...UInt64.max, withBases: Bool = true, progress: ProgressReport? = nil
+    )
         throws(StorageError) -> HistoryDirectory
     {
         if let whole { return whole }
@@ -216,7 +228,8 @@ package final class ArchivedTimeline {
             if try load(file), let item = segments[file] { items.append(item) }
         }
         for file in touching where file.isBase {
-            let isNeeded = withBases || !items.contains { $0.header.start.index <= file.end && file.end <= $0.header.end.index }
+            let isNeeded =
+                withBases || !items.contains { $0.header.start.index <= file.end && file.end <= $0.header.end.index }
             if isNeeded, try load(file), let base = bases[file] { snapshots.append(base) }
         }
         do {
@@ -231,7 +244,8 @@ package final class ArchivedTimeline {
         }
     }
 
-    /// Like `open`, but from the last base snapshot before the range. Without one, it includes the first one after the range.
+    /// Like `open`, but from the last base snapshot before the range. Without one, it includes the first one after the
+    /// range.
     package func openFromBase(_ range: ClosedRange<UInt64>, progress: ProgressReport? = nil) throws(StorageError)
         -> HistoryDirectory
     {
@@ -243,7 +257,9 @@ package final class ArchivedTimeline {
             for file in run.files.reversed() where base == nil && file.isBase && file.start <= start {
                 if try load(file) { base = file.start }
             }
-            if base == nil, run.start > 0 { end = max(end, run.files.first { $0.isBase && $0.start > start }?.start ?? 0) }
+            if base == nil, run.start > 0 {
+                end = max(end, run.files.first { $0.isBase && $0.start > start }?.start ?? 0)
+            }
             start = base ?? run.start
         }
         return try open(start...end, progress: progress)
@@ -274,7 +290,8 @@ package final class ArchivedTimeline {
             }
             if found.contains(where: \.segment.hasClockSteps), let range = narrowRange(around: time) { return range }
             let horizon = Int128(found[crossing].segment.maxTime) + TimeSearch.maxDoubt
-            let last = found.lastIndex { Int128(min($0.before?.maxTime ?? 0, $0.segment.minTime)) <= horizon } ?? crossing
+            let last =
+                found.lastIndex { Int128(min($0.before?.maxTime ?? 0, $0.segment.minTime)) <= horizon } ?? crossing
             let doubtful = found[crossing...max(crossing, last)]
             // A step may reverse the one before it, which `TimeSearch` must then see too.
             let previous = found[..<crossing].last { $0.segment.hasClockSteps }
@@ -286,8 +303,9 @@ package final class ArchivedTimeline {
         return (try outline().windows.last?.end.index ?? 0)...UInt64.max
     }
 
-    /// Resolves a time with only the segments that the bisection has read, which include those with steps. A clock that once jumped
-    /// over the time would otherwise have all files since then opened. Nil unless the files at the result lead to it again.
+    /// Resolves a time with only the segments that the bisection has read, which include those with steps. A clock that
+    /// once jumped over the time would otherwise have all files since then opened. Nil unless the files at the result
+    /// lead to it again.
     private func narrowRange(around time: Int64) -> ClosedRange<UInt64>? {
         guard let sparse = try? RecordedHistory(listed.compactMap { segments[$0] }),
             let index = try? sparse.index(at: .time(time), in: .v3)
@@ -300,7 +318,8 @@ package final class ArchivedTimeline {
         (first.before?.end.index ?? 0)...last.segment.end.index
     }
 
-    /// The first segment, and those at which `key` changes. It is taken to be constant between two segments that agree on it.
+    /// The first segment, and those at which `key` changes. It is taken to be constant between two segments that agree
+    /// on it.
     private func boundaries<Key: Equatable>(of key: (SegmentHeader) -> Key) throws(StorageError) -> [Boundary] {
         search: while true {
             var chain: [HistoryFile] = []

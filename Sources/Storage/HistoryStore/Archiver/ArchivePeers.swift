@@ -32,8 +32,9 @@ package final class ArchiveMailbox: Sendable {
 
 /// The files that other members have archived in the same directory, and whether one of them is about to. Does no I/O.
 ///
-/// The available member with the lowest ID archives. That choice only decides who waits: a segment is skipped only for files that exist,
-/// so members that disagree about it cause a duplicate or a delay, never a gap. See docs/architecture/history.md.
+/// The available member with the lowest ID archives. That choice only decides who waits: a segment is skipped only for
+/// files that exist, so members that disagree about it cause a duplicate or a delay, never a gap. See
+/// docs/architecture/history.md.
 struct ArchivePeers {
     private var peers: [(member: MemberID, report: ArchiveReport, heardAt: MonotonicTime)] = []
     /// The members whose files are not in this member's directory, although its path is the same.
@@ -59,7 +60,8 @@ struct ArchivePeers {
 
     func hasArchiver(before member: MemberID, at now: MonotonicTime) -> Bool {
         peers.contains {
-            $0.member < member && $0.report.isAvailable && now - $0.heardAt < Self.maxSilence && !separate.contains($0.member)
+            $0.member < member && $0.report.isAvailable && now - $0.heardAt < Self.maxSilence
+                && !separate.contains($0.member)
         }
     }
 
@@ -74,11 +76,14 @@ struct ArchivePeers {
         }
     }
 
-    /// The peers' files that make a segment redundant, and their newest base snapshot up to its end. Empty if an entry is missing.
+    /// The peers' files that make a segment redundant, and their newest base snapshot up to its end. Empty if an entry
+    /// is missing.
     ///
     /// - Parameter archived: The entries up to this index are not needed.
     func substitutes(for segment: HistoryItem, after archived: UInt64) -> [HistoryFile] {
-        let files = files(of: segment.timeline).joined().filter { !separate.contains($0.member) }.sorted { $0.end > $1.end }
+        let files = files(of: segment.timeline).joined().filter { !separate.contains($0.member) }.sorted {
+            $0.end > $1.end
+        }
         var found = Array(files.filter { $0.isBase && $0.end <= segment.end }.prefix(1))
         var end = max(segment.start, archived)
         while end < segment.end {

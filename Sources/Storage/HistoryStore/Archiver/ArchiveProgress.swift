@@ -1,11 +1,13 @@
 import StateStore
 import StorageFiles
 
-/// The files that one destination has received, as far as this member knows. Segments arrive in order, so a few numbers describe them.
+/// The files that one destination has received, as far as this member knows. Segments arrive in order, so a few numbers
+/// describe them.
 ///
 /// It is stored after each file. A crash in between only makes the member archive that file again.
 struct ArchiveProgress: Equatable {
-    /// The newest entries without a gap: those after `start` and up to `end`, all of one timeline. `end` is 0 if there are none.
+    /// The newest entries without a gap: those after `start` and up to `end`, all of one timeline. `end` is 0 if there
+    /// are none.
     private(set) var timeline = Timeline.unassigned
     private(set) var start: UInt64 = 0
     private(set) var end: UInt64 = 0
@@ -28,7 +30,9 @@ struct ArchiveProgress: Equatable {
     func lacks(_ item: HistoryItem) -> Bool { item.end > (item.file.isBase ? max(base, skippedBase) : end) }
 
     /// The end of the last segment of a timeline that has arrived or, without one, of its base snapshot.
-    func lastIndex(of timeline: UInt32) -> UInt64? { self.timeline == timeline ? end : baseTimeline == timeline ? base : nil }
+    func lastIndex(of timeline: UInt32) -> UInt64? {
+        self.timeline == timeline ? end : baseTimeline == timeline ? base : nil
+    }
 
     var isRestorable: Bool { end > 0 && (start == 0 || baseTimeline == timeline && base >= start) }
 
@@ -69,7 +73,8 @@ struct ArchiveProgress: Equatable {
         baseTime > 0 && abs(max(0, wallTime) - baseTime) >= interval + (isStandby ? interval / 24 : 0)
     }
 
-    /// Whether the present state could not be restored, or only slowly, once the destination has received all local files.
+    /// Whether the present state could not be restored, or only slowly, once the destination has received all local
+    /// files.
     ///
     /// - Parameter staged: A base snapshot that waits to be archived and is not part of `contents`.
     func needsBase(
@@ -77,13 +82,18 @@ struct ArchiveProgress: Equatable {
         interval: Int64 = HistorySettings().archiveBaseInterval
     ) -> Bool {
         // A base snapshot that is no newer than the last one would not be archived.
-        guard contents.timeline != Timeline.unassigned, contents.state.index > max(base, skippedBase) else { return false }
+        guard contents.timeline != Timeline.unassigned, contents.state.index > max(base, skippedBase) else {
+            return false
+        }
         var first = contents.window(of: contents.timeline).start.index
         // Local segments up to `end` are not archived again, even if they fill a gap or have another timeline now.
         if end >= first {
-            first = timeline == contents.timeline ? start : max(first, contents.segments.first(where: lacks)?.start ?? end)
+            first =
+                timeline == contents.timeline ? start : max(first, contents.segments.first(where: lacks)?.start ?? end)
         }
-        if let next = staged ?? contents.bases.last, lacks(next), next.timeline == contents.timeline, next.start >= first {
+        if let next = staged ?? contents.bases.last, lacks(next), next.timeline == contents.timeline,
+            next.start >= first
+        {
             return false
         }
         guard first == 0 || baseTimeline == contents.timeline && base >= first else { return true }
@@ -92,12 +102,15 @@ struct ArchiveProgress: Equatable {
 
     // MARK: Storing
 
-    /// - Parameter key: Identifies the member and the destination. Progress under another key, or a corrupt file, counts as none.
+    /// - Parameter key: Identifies the member and the destination. Progress under another key, or a corrupt file,
+    ///   counts as none.
     init(path: String, key: String) {
         let words = String(decoding: FileOperations.readSmallFile(path) ?? [], as: UTF8.self).split(
             whereSeparator: \.isWhitespace)
         let numbers = words.compactMap { Int64($0) }
-        guard numbers.count == 11, numbers.allSatisfy({ $0 >= 0 }), numbers[10] == Self.checksum(numbers.dropLast(), key) else {
+        guard numbers.count == 11, numbers.allSatisfy({ $0 >= 0 }),
+            numbers[10] == Self.checksum(numbers.dropLast(), key)
+        else {
             return
         }
         timeline = UInt32(clamping: numbers[0])
@@ -115,7 +128,8 @@ struct ArchiveProgress: Equatable {
     func store(at path: String, key: String) throws(StorageError) {
         let numbers: [Int64] = [
             Int64(timeline), Int64(clamping: start), Int64(clamping: end), max(0, endTime), Int64(baseTimeline),
-            Int64(clamping: base), max(0, baseTime), isStandby ? 1 : 0, Int64(clamping: skippedBase), Int64(clamping: firstEntry),
+            Int64(clamping: base), max(0, baseTime), isStandby ? 1 : 0, Int64(clamping: skippedBase),
+            Int64(clamping: firstEntry),
         ]
         let text = (numbers + [Self.checksum(numbers, key)]).map(String.init).joined(separator: " ") + "\n"
         try FileOperations.replace(path, with: text)

@@ -7,8 +7,9 @@ import StorageFiles
 
 /// Maintains a member's history: closes segments, applies the retention, makes base snapshots and feeds the archive.
 ///
-/// It works in short steps that get the time as an argument, so the simulator runs it too. Whatever may take long or hang is passed
-/// to the host as `ArchiverWork`, so retention never waits for it. Confined to one thread. See docs/architecture/history.md.
+/// It works in short steps that get the time as an argument, so the simulator runs it too. Whatever may take long or
+/// hang is passed to the host as `ArchiverWork`, so retention never waits for it. Confined to one thread. See
+/// docs/architecture/history.md.
 package final class Archiver {
     /// The caller's pause between steps, unless work ends earlier.
     package static let stepInterval = HistorySettings.second / 4
@@ -34,8 +35,8 @@ package final class Archiver {
     private var forgottenEntry: UInt64
     /// Whether `tree.db` has all that the member missed while it was down, and so tells what the cluster has forgotten.
     private var hasCaughtUp = false
-    /// Nothing is archived while this file exists. A founding that is given up would leave a timeline, among which the next
-    /// `--initial-restore` could not choose.
+    /// Nothing is archived while this file exists. A founding that is given up would leave a timeline, among which the
+    /// next `--initial-restore` could not choose.
     private let foundingMark: String
     private var isLoaded = false
     private var isStopping = false
@@ -56,7 +57,8 @@ package final class Archiver {
     ///
     /// - Parameter logEnd: The last index of the Raft log before this process applied anything.
     package init(
-        _ directory: DataDirectory, _ settings: HistorySettings, writer: HistoryWriter, logEnd: Index, lock: StateFileLock,
+        _ directory: DataDirectory, _ settings: HistorySettings, writer: HistoryWriter, logEnd: Index,
+        lock: StateFileLock,
         host: ArchiverHost
     ) {
         self.settings = settings
@@ -74,14 +76,18 @@ package final class Archiver {
         let archive = settings.archiveDirectory.map { DataDirectory(path: $0).path }
         pruner = Pruner(archive: archive, retention: settings.archiveRetention, identity: writer.identity, host: host)
         baseMaker = BaseMaker(directory, archive: archive, identity: writer.identity, lock: lock, host: host)
-        shippers = [archive.map(Shipper.Destination.directory), settings.archiveCommand.map(Shipper.Destination.command)]
-            .compactMap { $0 }.map { Shipper($0, settings, directory: directory, identity: writer.identity, host: host) }
+        shippers = [
+            archive.map(Shipper.Destination.directory), settings.archiveCommand.map(Shipper.Destination.command),
+        ]
+        .compactMap { $0 }.map { Shipper($0, settings, directory: directory, identity: writer.identity, host: host) }
         writer.setLimits(budget.limits(isArchiving: settings.isArchiving))
     }
 
     /// - Parameter neededBytes: Free space that a backup, a snapshot or a large deletion needs now.
     package func step(at time: ArchiverTime, neededBytes: Int = 0) {
-        guard memberDirectory.isIntact else { return mailbox.publish(shippers.compactMap { $0.report(isAvailable: false) }) }
+        guard memberDirectory.isIntact else {
+            return mailbox.publish(shippers.compactMap { $0.report(isAvailable: false) })
+        }
         let now = time.monotonic
         if !isLoaded {
             isLoaded = true
@@ -92,7 +98,9 @@ package final class Archiver {
         if let open = inventory.open, mustEnd(open, at: now) { writer.endSegment() }
         let progress = inventory.update(at: time, retention: settings.retention)
         reportInterruption(progress, at: now)
-        if let index = mailbox.caughtUpIndex, index <= progress.state.index, hasCaughtUp || !FileOperations.exists(foundingMark) {
+        if let index = mailbox.caughtUpIndex, index <= progress.state.index,
+            hasCaughtUp || !FileOperations.exists(foundingMark)
+        {
             hasCaughtUp = true
             let unfinished = progress.forgetting.entry > forgottenEntry ? progress.forgetting : nil
             for shipper in shippers { shipper.update(caughtUpAt: index, forgetting: unfinished) }
@@ -107,15 +115,18 @@ package final class Archiver {
             if !isStopping, forgetting == nil { startBaseIfDue(progress, at: time) }
             for (offset, shipper) in shippers.enumerated() where hasCaughtUp {
                 shipper.mayWaitForPeers = !isStopping && forgetting == nil
-                shipper.start(inventory.contents, staged: baseMaker.staged, after: offset > 0 ? shippers[0] : nil, at: time)
+                shipper.start(
+                    inventory.contents, staged: baseMaker.staged, after: offset > 0 ? shippers[0] : nil, at: time)
             }
         }
-        if hasCaughtUp, !isSuspended, !isStopping, let directory = shippers.first { pruner?.step(directory.progress, at: time) }
+        if hasCaughtUp, !isSuspended, !isStopping, let directory = shippers.first {
+            pruner?.step(directory.progress, at: time)
+        }
         updateStatus(progress, at: time)
     }
 
-    /// Retention cannot remove an open segment, nor those after it, which exist while entries are applied again after a restart.
-    /// A full one need not wait for the next flush to get its key index.
+    /// Retention cannot remove an open segment, nor those after it, which exist while entries are applied again after a
+    /// restart. A full one need not wait for the next flush to get its key index.
     private func mustEnd(_ open: HistoryItem, at now: MonotonicTime) -> Bool {
         let maxBytes = min(budget.allowedBytes, budget.limits(isArchiving: settings.isArchiving).segmentBytes)
         return now - open.createdAt >= settings.segmentSpan || open.bytes > maxBytes
@@ -181,11 +192,13 @@ package final class Archiver {
         let maxWait = max(settings.archiveInterval, 10 * HistorySettings.second) + peerWait
         return { [shippers] item in
             let waiting = shippers.filter { $0.awaits(item) }
-            return waiting.isEmpty ? .done : waiting.allSatisfy(\.isFailing) || now - item.writtenAt > maxWait ? .overdue : .due
+            return waiting.isEmpty
+                ? .done : waiting.allSatisfy(\.isFailing) || now - item.writtenAt > maxWait ? .overdue : .due
         }
     }
 
-    /// The size of the member's databases and incoming snapshots. The history gives way to their growth without a delay.
+    /// The size of the member's databases and incoming snapshots. The history gives way to their growth without a
+    /// delay.
     private var otherOwnBytes: Int {
         [volume, transfer].flatMap { directory in
             FileOperations.names(in: directory).compactMap { FileOperations.size(directory + "/" + $0) }
@@ -249,7 +262,8 @@ package final class Archiver {
 
     // MARK: Forgetting
 
-    /// Makes the next steps remove each segment that has a forgotten entry, and all base snapshots. One request at a time.
+    /// Makes the next steps remove each segment that has a forgotten entry, and all base snapshots. One request at a
+    /// time.
     package func forget(_ command: Forgetting, done: @escaping (StorageError?) -> Void) { forgetting = (command, done) }
 
     private func continueForgetting() {
@@ -258,12 +272,14 @@ package final class Archiver {
         let items = (inventory.contents.segments + inventory.contents.bases).filter { $0.isErased(by: command) }
         if items.contains(where: \.file.isOpen) { return writer.endSegment() }
         let all = items + [baseMaker.staged].compactMap { $0 }
-        // These files may be the only record of their writes. The operator ends the wait, or else the history's size limit does.
+        // These files may be the only record of their writes. The operator ends the wait, or else the history's size
+        // limit does.
         let waiting = shippers.first { all.contains(where: $0.awaits) }
         status.forgettingObstacle = waiting.map {
             "waiting for \($0.flag) to archive the files that go"
                 + ($0.isFailing
-                    ? "; it fails, so repair it as the log says. Changing or removing the flag discards those files" : "")
+                    ? "; it fails, so repair it as the log says. Changing or removing the flag discards those files"
+                    : "")
         }
         guard !baseMaker.isRunning, waiting == nil else { return }
         for item in all { for shipper in shippers { shipper.handleRemoval(of: item) } }
@@ -276,7 +292,8 @@ package final class Archiver {
 
     // MARK: Shutdown
 
-    /// Ends the open segment, and gives each destination another attempt. Call it after the last flush, then step until `isDrained`.
+    /// Ends the open segment, and gives each destination another attempt. Call it after the last flush, then step until
+    /// `isDrained`.
     package func beginShutdown() {
         isStopping = true
         pruner?.cancel()

@@ -62,7 +62,8 @@ package enum ArchiverEvent: Sendable {
         case .failed(let error): "cannot maintain the history: \(error)"
         case .pruned(let files, let index):
             "pruned \(files) files of the archive, before the verified base snapshot at index \(index)"
-        case .pruningFailed(let error): "--archive-retention failed, and tries again after the next base snapshot: \(error)"
+        case .pruningFailed(let error):
+            "--archive-retention failed, and tries again after the next base snapshot: \(error)"
         case .baseMade(let index, let bytes): "made a base snapshot of \(bytes >> 10) KiB at index \(index)"
         case .baseFailed(let error, let seconds): "cannot make a base snapshot: \(error); trying again in \(seconds) s"
         case .baseDoesNotFit(let needed, let allowed, let isLimitedByDisk):

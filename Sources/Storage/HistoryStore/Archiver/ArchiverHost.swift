@@ -3,10 +3,13 @@ import StateStore
 import StorageFiles
 import Synchronization
 
-/// The services that the archiver needs from its process. The server supplies threads and a shell, and the simulator virtual ones.
+/// The services that the archiver needs from its process. The server supplies threads and a shell, and the simulator
+/// virtual ones.
 package struct ArchiverHost {
-    /// Runs `--archive-command` for the file at `path`, whose name in the archive is `name`. Blocks until the command ends.
-    package typealias Command = @Sendable (_ path: String, _ name: String, CancellationToken) throws(StorageError) -> Void
+    /// Runs `--archive-command` for the file at `path`, whose name in the archive is `name`. Blocks until the command
+    /// ends.
+    package typealias Command =
+        @Sendable (_ path: String, _ name: String, CancellationToken) throws(StorageError) -> Void
 
     /// Blocks until the flush thread has called `StateWriter.freeze`, and returns the result.
     package typealias Freeze = @Sendable (CancellationToken) -> FrozenState?
@@ -25,7 +28,7 @@ package struct ArchiverHost {
         self.runCommand = runCommand
         self.freeze = freeze
         self.report = report
-     }
+    }
 }
 
 /// The clocks at one step of the archiver.
@@ -37,7 +40,7 @@ package struct ArchiverTime: Sendable {
     package init(monotonic: MonotonicTime, wall: Int64) {
         self.monotonic = monotonic
         self.wall = wall
-     }
+    }
 
     /// Converts a past time. One in the future counts as now, so that a wrong clock cannot keep a file forever.
     func monotonic(of past: Int64) -> MonotonicTime { monotonic - max(0, wall - max(0, past)) }

@@ -10,8 +10,8 @@ struct BaseMaker {
     enum Purpose {
         /// Kept in `member/history`, within the budget.
         case history
-        /// Made in `member/transfer`, and kept only until it is archived. If space is short, it is compressed as it is made, and
-        /// goes to the archive directory if there is one.
+        /// Made in `member/transfer`, and kept only until it is archived. If space is short, it is compressed as it is
+        /// made, and goes to the archive directory if there is one.
         case archive
     }
 
@@ -83,10 +83,11 @@ struct BaseMaker {
 
     mutating func start(for purpose: Purpose, bytes: Int, at now: MonotonicTime) {
         precondition(running == nil && staged == nil, "history: base snapshots are made one at a time")
-        // A copy that is not streamed holds `lock` and pins the WAL, so one to a slow or hanging volume stalls listings,
-        // snapshots and, in the end, writes. The factor leaves room for its compressed copy, or a snapshot.
+        // A copy that is not streamed holds `lock` and pins the WAL, so one to a slow or hanging volume stalls
+        // listings, snapshots and, in the end, writes. The factor leaves room for its compressed copy, or a snapshot.
         let isShort =
-            purpose == .archive && FileOperations.freeBytes(stateDatabase) ?? 0 < 2 * StateCopy.freeBytesNeeded(toCopy: bytes)
+            purpose == .archive
+            && FileOperations.freeBytes(stateDatabase) ?? 0 < 2 * StateCopy.freeBytesNeeded(toCopy: bytes)
         if purpose == .archive { archivePath = isShort ? remotePath ?? transferPath : transferPath }
         let path = purpose == .history ? historyPath : archivePath
         let isRemote = path == remotePath
@@ -96,8 +97,11 @@ struct BaseMaker {
             try FileOperations.remove(path)
             let frozen = bytes > Self.maxCompactedBytes || isShort ? freeze(cancellation) : nil
             let copy = try PreparedCopy(
-                .base, of: stateDatabase, frozen: frozen, identity: identity, at: path, lock: lock, cancellation: cancellation)
-            if isShort, let frozen, copy.isStreamed { return try Self.compress(copy, of: frozen, to: path, cancellation) }
+                .base, of: stateDatabase, frozen: frozen, identity: identity, at: path, lock: lock,
+                cancellation: cancellation)
+            if isShort, let frozen, copy.isStreamed {
+                return try Self.compress(copy, of: frozen, to: path, cancellation)
+            }
             try copy.save()
             let (_, state, timeline) = try BackupFile.readMetadata(path)
             return Copy(position: StateMark(state).position, timeline: timeline, bytes: FileOperations.size(path) ?? 0)
@@ -106,7 +110,9 @@ struct BaseMaker {
     }
 
     /// Writes a streamed copy without its plain form, which would be a third copy of the store.
-    private static func compress(_ copy: PreparedCopy, of frozen: FrozenState, to path: String, _ cancellation: CancellationToken)
+    private static func compress(
+        _ copy: PreparedCopy, of frozen: FrozenState, to path: String, _ cancellation: CancellationToken
+    )
         throws(StorageError) -> Copy
     {
         let source = try copy.open()
@@ -119,12 +125,14 @@ struct BaseMaker {
         }
         let size = Int(source.size)
         let input = Zstd.Input(path: "a base snapshot", size: size) { (offset, count) throws(StorageError) in
-            // The compressed size is not known in advance, so the first part stands for the rest. A copy that cannot fit must end
-            // before it has displaced the history, and writes must not find the disk full.
+            // The compressed size is not known in advance, so the first part stands for the rest. A copy that cannot
+            // fit must end before it has displaced the history, and writes must not find the disk full.
             let ratio = offset > size / 16 ? Double(FileOperations.size(path) ?? 0) / Double(offset) : 0
             let needed = Int(min(ratio, 1) * Double(size - offset)) + SpaceBudget.headroomBytes
             guard FileOperations.freeBytes(path) ?? .max >= needed else { throw .diskFull(path) }
-            do { return try source.read(UInt64(offset), count) } catch { throw error as? StorageError ?? .failed("\(error)") }
+            do { return try source.read(UInt64(offset), count) } catch {
+                throw error as? StorageError ?? .failed("\(error)")
+            }
         }
         try Zstd.compress(input, to: path, cancellation)
         return Copy(position: position, timeline: timeline, bytes: FileOperations.size(path) ?? 0, isCompressed: true)
@@ -157,7 +165,8 @@ struct BaseMaker {
         running = nil
         do throws(StorageError) {
             let copy = try result.get()
-            let file = HistoryFile(.base(index: copy.position.index), member: identity.member, isCompressed: copy.isCompressed)
+            let file = HistoryFile(
+                .base(index: copy.position.index), member: identity.member, isCompressed: copy.isCompressed)
             let made = finished.purpose == .history ? historyPath : archivePath
             // The archive command gets a compressed copy as it is, and may rely on its name.
             let isRenamed = finished.purpose == .history || copy.isCompressed && isArchivePathLocal
@@ -165,7 +174,8 @@ struct BaseMaker {
             Failpoint.hit("history.base-before-rename")
             if isRenamed { try FileOperations.rename(made, to: path) }
             let item = HistoryItem(
-                file, path: path, range: RetainedWindow(start: copy.position, end: copy.position), timeline: copy.timeline,
+                file, path: path, range: RetainedWindow(start: copy.position, end: copy.position),
+                timeline: copy.timeline,
                 bytes: copy.bytes, writtenAt: now)
             host.report(.baseMade(index: item.start, bytes: item.bytes))
             lastMadeAt = now

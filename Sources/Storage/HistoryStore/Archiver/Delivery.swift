@@ -10,7 +10,8 @@ struct Delivery: Sendable {
     enum Outcome: Sendable {
         /// The destination has the file or, if there are any, its substitutes.
         case archived(substitutes: [HistoryFile], tail: Tail? = nil)
-        /// The directory lacks what it received earlier, as when a volume was unmounted or mounted again. Nothing was copied.
+        /// The directory lacks what it received earlier, as when a volume was unmounted or mounted again. Nothing was
+        /// copied.
         case filesMissing(directory: String)
         /// The directory begins after the entries that are being forgotten. Nothing was copied.
         case beginsAfterForgetting
@@ -18,7 +19,8 @@ struct Delivery: Sendable {
         case postponed
     }
 
-    /// The newest part of a timeline's directory. Each delivery passes it to the next, so that only the first one lists the directory.
+    /// The newest part of a timeline's directory. Each delivery passes it to the next, so that only the first one lists
+    /// the directory.
     struct Tail: Sendable {
         let timeline: Timeline
         /// The known files that reach the last archived entry, or go beyond it.
@@ -35,8 +37,8 @@ struct Delivery: Sendable {
     let substitutes: [HistoryFile]
     /// The last entry that this member has had. A segment of its own beyond that is from another history.
     var lastIndex = UInt64.max
-    /// The index up to which this member would fill the directory without a gap, if that begins after `item`. It is 0 once the
-    /// directory has had earlier files, because those were removed on purpose.
+    /// The index up to which this member would fill the directory without a gap, if that begins after `item`. It is 0
+    /// once the directory has had earlier files, because those were removed on purpose.
     var reach = UInt64.max
     /// `Forgetting.upTo`, if the file is about to be erased.
     var forgottenUpTo: UInt64?
@@ -46,15 +48,16 @@ struct Delivery: Sendable {
 
     /// Throws unless the archive directory is writable.
     ///
-    /// - Parameter isNew: Whether it may be created. Once it has received files, its absence means that a volume is not mounted,
-    ///   and a new one would be on the wrong disk.
+    /// - Parameter isNew: Whether it may be created. Once it has received files, its absence means that a volume is not
+    ///   mounted, and a new one would be on the wrong disk.
     static func prepare(_ archive: String, isNew: Bool) throws(StorageError) {
         guard FileSystem.simulated == nil else { return }
         if isNew { try FileOperations.makeDurableDirectory(archive) }
         guard access(archive, R_OK | W_OK | X_OK) != 0 else { return }
         let reason = FileOperations.errorText(errno)
         throw .failed(
-            "cannot write to \(archive): \(reason); mount its volume, or make it a directory that this user can write to")
+            "cannot write to \(archive): \(reason); mount its volume, or make it a directory that this user can write to"
+        )
     }
 
     /// Compresses the file into the archive directory, unless its substitutes are there.
@@ -75,7 +78,9 @@ struct Delivery: Sendable {
             return files.contains { $0.end >= expected && ($0.isBase || $0.start < expected) && exists($0) }
         }
         var files = tail?.files ?? []
-        if tail?.timeline != timeline || !hasExpected(files) || !files.contains(where: { $0.start <= item.start && exists($0) }) {
+        if tail?.timeline != timeline || !hasExpected(files)
+            || !files.contains(where: { $0.start <= item.start && exists($0) })
+        {
             files = HistoryFile.all(named: try FileOperations.list(directory))
             guard hasExpected(files) else { return .filesMissing(directory: directory) }
             // Pruning may have left no overlapping file to compare with.
@@ -98,8 +103,8 @@ struct Delivery: Sendable {
         return .archived(substitutes: found, tail: Tail(timeline: timeline, files: files, separate: separate))
     }
 
-    /// Keeps a member that was away from bringing back what was pruned or forgotten, and from adding a part that a gap separates
-    /// from the rest. Returns nil if the file is to be copied.
+    /// Keeps a member that was away from bringing back what was pruned or forgotten, and from adding a part that a gap
+    /// separates from the rest. Returns nil if the file is to be copied.
     private func outcome(before files: [HistoryFile], in directory: String) throws(StorageError) -> Outcome? {
         let files = files.filter { !$0.isOpen }.sorted { $0.start < $1.start }
         guard let beginning = files.first?.start, item.start < beginning else { return nil }
@@ -131,8 +136,8 @@ struct Delivery: Sendable {
             if segment != nil, file != archived { _ = try compare(segment, with: file, in: directory, cancellation) }
         }
         if FileOperations.exists(target) {
-            // The bytes may differ, because a member that applies entries again after a restart also records them again. The
-            // process that copied the file may have ended before the name was durable.
+            // The bytes may differ, because a member that applies entries again after a restart also records them
+            // again. The process that copied the file may have ended before the name was durable.
             if try compare(segment, with: archived, in: directory, cancellation) {
                 return try FileOperations.synchronize(directory)
             }
@@ -157,7 +162,8 @@ struct Delivery: Sendable {
     /// Runs the archive command, on the copy in the archive directory if there is one.
     ///
     /// - Parameter staging: The directory for a compressed copy otherwise.
-    func run(_ command: ArchiverHost.Command, staging: String, _ cancellation: CancellationToken) throws(StorageError) -> Outcome
+    func run(_ command: ArchiverHost.Command, staging: String, _ cancellation: CancellationToken) throws(StorageError)
+        -> Outcome
     {
         // Without a directory in it, so that PostgreSQL's `cp %p DIR/%f` works.
         let flatName = HistoryFile(item.file.kind, member: item.file.member, prefix: timeline, isCompressed: true).name
@@ -187,7 +193,8 @@ struct Delivery: Sendable {
         return item.file.isBase ? nil : try openVerified(item.file, at: item.path, cancellation)
     }
 
-    private func openVerified(_ file: HistoryFile, at path: String, _ cancellation: CancellationToken) throws(StorageError)
+    private func openVerified(_ file: HistoryFile, at path: String, _ cancellation: CancellationToken)
+        throws(StorageError)
         -> Segment?
     {
         try FileOperations.requireFile(path, followLinks: true)
@@ -197,12 +204,14 @@ struct Delivery: Sendable {
         return segment
     }
 
-    /// Throws if an archived file contradicts this one. That happens when an old copy of the data directories was put back: the
-    /// timeline is the same, but the history continues differently.
+    /// Throws if an archived file contradicts this one. That happens when an old copy of the data directories was put
+    /// back: the timeline is the same, but the history continues differently.
     ///
     /// - Parameter segment: The result of `openSource`.
     /// - Returns: Whether the archived file is intact.
-    private func compare(_ segment: Segment?, with file: HistoryFile, in directory: String, _ cancellation: CancellationToken)
+    private func compare(
+        _ segment: Segment?, with file: HistoryFile, in directory: String, _ cancellation: CancellationToken
+    )
         throws(StorageError) -> Bool
     {
         let path = directory + "/" + file.name
@@ -227,15 +236,19 @@ struct Delivery: Sendable {
             }
         } catch {
             if case .corrupted(item.path, _, _) = error { throw error }
-            // A file that cannot be read just now may still contradict this one. That of another member may never be readable.
-            guard error.isCorruption || file.member != item.file.member || FileOperations.isAbsent(path) else { throw error }
+            // A file that cannot be read just now may still contradict this one. That of another member may never be
+            // readable.
+            guard error.isCorruption || file.member != item.file.member || FileOperations.isAbsent(path) else {
+                throw error
+            }
             return false
         }
         guard isSame else { throw conflict(with: path) }
         return true
     }
 
-    /// Another member's file need only have the same entry. If that member had a wrong state, the archive needs this copy most.
+    /// Another member's file need only have the same entry. If that member had a wrong state, the archive needs this
+    /// copy most.
     private func agrees(_ segment: Segment, with other: Segment) throws(StorageError) -> Bool {
         let end = segment.header.end
         let otherEnd = other.header.end

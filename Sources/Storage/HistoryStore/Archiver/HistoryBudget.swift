@@ -2,7 +2,8 @@ import Codec
 import StateStore
 import StorageFiles
 
-/// A consequence of too small a budget. The member stores those that apply, because `etcliteutl status` does not know its flags.
+/// A consequence of too small a budget. The member stores those that apply, because `etcliteutl status` does not know
+/// its flags.
 package enum HistoryShortage: String, CaseIterable, Sendable {
     case limitedBySize, noBaseFits
 
@@ -21,8 +22,9 @@ package enum HistoryShortage: String, CaseIterable, Sendable {
 
 /// The space that the history may use.
 ///
-/// Its share is taken of the space that would be free without it, so the limit does not change when history is added or removed. The
-/// limit falls as anything else fills the disk. Files are removed for that only if the shortage lasts and removing them helps.
+/// Its share is taken of the space that would be free without it, so the limit does not change when history is added or
+/// removed. The limit falls as anything else fills the disk. Files are removed for that only if the shortage lasts and
+/// removing them helps.
 package struct HistoryBudget: Equatable, Sendable {
     /// The limit that the disk sets now.
     package let diskBytes: Int
@@ -47,10 +49,11 @@ package struct HistoryBudget: Equatable, Sendable {
 
     /// - Parameters:
     ///   - freeBytes: Nil if unknown.
-    ///   - neededBytes: The free space that a backup or a snapshot needs now. It is ignored if removing the history would not
-    ///     provide it.
+    ///   - neededBytes: The free space that a backup or a snapshot needs now. It is ignored if removing the history
+    ///     would not provide it.
     ///   - recentlyTakenBytes: Space that other programs have only just taken, and may return (`RecentSpace`).
-    ///   - isFilledByStore: The databases take nearly the whole volume, so only the history can make space for a compaction.
+    ///   - isFilledByStore: The databases take nearly the whole volume, so only the history can make space for a
+    ///     compaction.
     package init(
         maxBytes: Int, freeBytes: Int?, historyBytes: Int, neededBytes: Int = 0, recentlyTakenBytes: Int = 0,
         isFilledByStore: Bool = false
@@ -68,8 +71,8 @@ package struct HistoryBudget: Equatable, Sendable {
         recordableBytes = max(0, min(lasting, unneeded, free - Self.minFreeBytes / 2))
     }
 
-    /// Retention removes whole segments, so each is a small part of the budget. A flush that could not be kept is not recorded,
-    /// because it would displace all other history first.
+    /// Retention removes whole segments, so each is a small part of the budget. A flush that could not be kept is not
+    /// recorded, because it would displace all other history first.
     package func limits(isArchiving: Bool) -> HistoryWriter.Limits {
         HistoryWriter.Limits(
             segmentBytes: min(max(allowedBytes / 8, 128 << 10), HistoryWriter.Limits.maxSegmentBytes),
@@ -79,14 +82,15 @@ package struct HistoryBudget: Equatable, Sendable {
     /// The old base snapshot, the new one and the log between them must fit together.
     package static func bytesNeeded(forBase bytes: Int) -> Int { 3 * bytes }
 
-    /// The size of the log after a base snapshot at which the next one is made, so that it is complete before the old one must go.
+    /// The size of the log after a base snapshot at which the next one is made, so that it is complete before the old
+    /// one must go.
     func logBytesBetweenBases(of baseBytes: Int) -> Int { min(allowedBytes / 2, allowedBytes / 8 * 7 - 2 * baseBytes) }
 }
 
 /// The largest recent value of the space that other programs leave to this member. Does no I/O.
 ///
-/// Removed history does not come back when a temporary file goes, and a program that is filling the disk would only take its space
-/// too. The history therefore gives way to other programs after a delay.
+/// Removed history does not come back when a temporary file goes, and a program that is filling the disk would only
+/// take its space too. The history therefore gives way to other programs after a delay.
 struct RecentSpace {
     static let delay = Int64(Failpoint.limit("ETCLITE_LOW_DISK_SECONDS", otherwise: 30)) * HistorySettings.second
 
@@ -95,8 +99,8 @@ struct RecentSpace {
 
     /// Records the space, and returns by how much it has recently fallen.
     ///
-    /// - Parameter historyBytes: The size of the history. Nothing is known about the time before the first call, except that there
-    ///   was enough space for that much.
+    /// - Parameter historyBytes: The size of the history. Nothing is known about the time before the first call, except
+    ///   that there was enough space for that much.
     mutating func record(freeBytes: Int, historyBytes: Int, otherOwnBytes: Int, at now: MonotonicTime) -> Int {
         let bytes = freeBytes + historyBytes + otherOwnBytes
         if peaks.isEmpty { peaks = [(now, 4 * historyBytes + 2 * HistoryBudget.minFreeBytes + otherOwnBytes)] }

@@ -57,7 +57,8 @@ package struct HistoryContents: Sendable {
 
     package mutating func insert(_ item: HistoryItem) {
         func insert(into items: inout [HistoryItem]) {
-            // Applying entries again after a restart can produce a file of the same name, which has replaced the old one.
+            // Applying entries again after a restart can produce a file of the same name, which has replaced the old
+            // one.
             if items.last?.start ?? 0 >= item.start { items.removeAll { $0.file == item.file } }
             let offset = items.lastIndex { $0.start <= item.start }.map { $0 + 1 } ?? 0
             items.insert(item, at: offset)
@@ -104,7 +105,9 @@ package struct HistoryContents: Sendable {
     }
 
     /// The last index that the segments reach from `item` without a gap.
-    func endOfWindow(with item: HistoryItem) -> UInt64 { segments.reduce(item.end) { $1.start <= $0 ? max($0, $1.end) : $0 } }
+    func endOfWindow(with item: HistoryItem) -> UInt64 {
+        segments.reduce(item.end) { $1.start <= $0 ? max($0, $1.end) : $0 }
+    }
 
     /// Whether the present state cannot be rebuilt from the files, or soon could not.
     package func needsBase(of baseBytes: Int, _ budget: HistoryBudget, retention: Int64, now: MonotonicTime) -> Bool {
@@ -127,12 +130,14 @@ package struct HistoryContents: Sendable {
         case overdue
     }
 
-    /// The files to remove, oldest first. A base snapshot goes with the segment that follows it, because it is of no use without.
+    /// The files to remove, oldest first. A base snapshot goes with the segment that follows it, because it is of no
+    /// use without.
     ///
     /// - Parameters:
     ///   - otherBytes: Space that counts against the budget too.
-    ///   - awaitsBase: Whether a new base snapshot can be made. The last one and its log then expire only once that exists,
-    ///     because after a long downtime all of it is too old, and nothing would be left to rebuild the state from.
+    ///   - awaitsBase: Whether a new base snapshot can be made. The last one and its log then expire only once that
+    ///     exists, because after a long downtime all of it is too old, and nothing would be left to rebuild the state
+    ///     from.
     package func removals(
         _ budget: HistoryBudget, otherBytes: Int = 0, retention: Int64, awaitsBase: Bool = false, now: MonotonicTime,
         shipping: (HistoryItem) -> Shipping

@@ -4,7 +4,8 @@ import Raft
 import StateStore
 import StorageFiles
 
-/// Keeps track of the files in `member/history`: closes ended segments, reads each file's header once, and removes files.
+/// Keeps track of the files in `member/history`: closes ended segments, reads each file's header once, and removes
+/// files.
 struct HistoryInventory {
     /// A file that has yet to be closed or read.
     private struct Unread {
@@ -51,18 +52,25 @@ struct HistoryInventory {
         if wasRemoved { writer.endSegment() }
         let leftovers = listedAt == nil ? writer.endedSegments() : []
         let progress = writer.takeProgress()
-        unread += leftovers.filter { !progress.ended.contains($0) }.map { Unread(file: $0, foundAt: now, createdAt: nil) }
+        unread += leftovers.filter { !progress.ended.contains($0) }.map {
+            Unread(file: $0, foundAt: now, createdAt: nil)
+        }
         if wasRemoved || listedAt.map({ now - $0 >= Self.listingInterval }) ?? true { list(at: time) }
-        unread += progress.ended.map { Unread(file: $0, foundAt: now, createdAt: $0 == open?.file ? open?.createdAt : now) }
+        unread += progress.ended.map {
+            Unread(file: $0, foundAt: now, createdAt: $0 == open?.file ? open?.createdAt : now)
+        }
 
         if ages == nil, listedAt != nil {
-            let modified = unread.filter { !$0.file.isBase }.compactMap { FileOperations.modificationTime(path(of: $0.file)) }
+            let modified = unread.filter { !$0.file.isBase }.compactMap {
+                FileOperations.modificationTime(path(of: $0.file))
+            }
             ages = SegmentAges(modified: modified, now: time.wall, maxPause: retention / 24)
         }
         if let old = open?.file { contents.remove { $0 == old } }
         open = progress.open.map { header in
             HistoryItem(
-                header, path: path(of: header.file), writtenAt: now, createdAt: header.file == open?.file ? open?.createdAt : now)
+                header, path: path(of: header.file), writtenAt: now,
+                createdAt: header.file == open?.file ? open?.createdAt : now)
         }
         unread = unread.compactMap { read($0, at: time) }
         if let open { contents.insert(open) }
@@ -146,7 +154,9 @@ struct HistoryInventory {
         contents.remove { $0 == file }
         failures += 1
         guard !FileOperations.isAbsent(path(of: file)) else { return }
-        do { report(.setAside(path: try file.setAside(in: writer.directory), reason: reason)) } catch { report(.failed(error)) }
+        do { report(.setAside(path: try file.setAside(in: writer.directory), reason: reason)) } catch {
+            report(.failed(error))
+        }
     }
 
     mutating func add(base: HistoryItem) {
@@ -162,7 +172,8 @@ struct HistoryInventory {
         let isOverBudget = bytes + reservedBytes > budget.keptBytes
         // A base snapshot may belong to a segment that is still unread.
         let removed = contents.removals(
-            budget, otherBytes: reservedBytes, retention: retention, awaitsBase: awaitsBase, now: now, shipping: shipping
+            budget, otherBytes: reservedBytes, retention: retention, awaitsBase: awaitsBase, now: now,
+            shipping: shipping
         )
         .filter { isComplete || isOverBudget || !$0.file.isBase }
         precondition(!removed.contains { $0.file.isOpen }, "history: retention never removes an open segment")
@@ -192,6 +203,7 @@ extension HistoryItem {
     fileprivate init(_ header: SegmentHeader, path: String, writtenAt: MonotonicTime, createdAt: MonotonicTime?) {
         self.init(
             header.file, path: path, range: RetainedWindow(start: header.start.position, end: header.end.position),
-            timeline: header.timeline.number, bytes: FileOperations.size(path) ?? 0, writtenAt: writtenAt, createdAt: createdAt)
+            timeline: header.timeline.number, bytes: FileOperations.size(path) ?? 0, writtenAt: writtenAt,
+            createdAt: createdAt)
     }
 }

@@ -1,7 +1,7 @@
 import StorageFiles
 
-/// Applies `--archive-retention` to the member's timeline in `--archive-dir`, at the start and after each new base snapshot there.
-/// A standby leaves that to the member that archives.
+/// Applies `--archive-retention` to the member's timeline in `--archive-dir`, at the start and after each new base
+/// snapshot there. A standby leaves that to the member that archives.
 struct Pruner {
     private let archive: String
     private let retention: Int64
@@ -10,7 +10,8 @@ struct Pruner {
     /// The removal is a job of its own, so that a member that stops or comes under suspicion meanwhile removes nothing.
     private var choosing: ArchiverJob<ArchivePruning>?
     private var removing: ArchiverJob<ArchivePruning>?
-    /// The newest archived base snapshot at the last attempt. A failure waits for the next one, because an attempt is expensive.
+    /// The newest archived base snapshot at the last attempt. A failure waits for the next one, because an attempt is
+    /// expensive.
     private var base: UInt64 = 0
     private(set) var failures: UInt64 = 0
 
@@ -39,7 +40,9 @@ struct Pruner {
             failures += 1
             host.report(.pruningFailed(error))
         }
-        guard choosing == nil, removing == nil, !progress.isStandby, progress.base > 0, progress.base != base else { return }
+        guard choosing == nil, removing == nil, !progress.isStandby, progress.base > 0, progress.base != base else {
+            return
+        }
         base = progress.base
         let path = "\(archive)/\(Timeline(cluster: identity.cluster, number: progress.baseTimeline))"
         // On the archive's volume, so that the test restore cannot fill the member's.

@@ -1,7 +1,7 @@
 /// The ages of the segments from before this process started, in nanoseconds.
 ///
-/// Only modification times tell them, and a long pause between two of those looks just like a clock that was set ahead. A pause
-/// therefore counts for at most `maxPause`. A file is then kept too long rather than removed too early.
+/// Only modification times tell them, and a long pause between two of those looks just like a clock that was set ahead.
+/// A pause therefore counts for at most `maxPause`. A file is then kept too long rather than removed too early.
 struct SegmentAges {
     /// By modification time.
     private var ages: [Int64: Int64] = [:]

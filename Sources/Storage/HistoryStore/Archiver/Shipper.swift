@@ -6,8 +6,8 @@ import StorageFiles
 
 /// Passes closed segments and base snapshots to one destination in order, and retries until each has arrived.
 ///
-/// In a directory, it skips the files of other members that it sees; see `ArchivePeers`. A command gets every file, because nothing
-/// shows where the same command leads on another host.
+/// In a directory, it skips the files of other members that it sees; see `ArchivePeers`. A command gets every file,
+/// because nothing shows where the same command leads on another host.
 final class Shipper {
     enum Destination: Equatable {
         case directory(String)
@@ -26,7 +26,8 @@ final class Shipper {
     private let progressPath: String
     private let transfer: String
     private var peers = ArchivePeers()
-    /// The last files that this process has delivered. Skipped ones get no receipt, or two members could each count on the other.
+    /// The last files that this process has delivered. Skipped ones get no receipt, or two members could each count on
+    /// the other.
     private var receipts: [ArchiveReport.Receipt] = []
     /// The `forget` whose files this member still has, if any.
     private var forgetting: Forgetting?
@@ -54,7 +55,8 @@ final class Shipper {
     private static let hangSeconds = Int64(Failpoint.limit("ETCLITE_ARCHIVE_HANG_SECONDS", otherwise: 30))
 
     init(
-        _ destination: Destination, _ settings: HistorySettings, directory: DataDirectory, identity: Identity, host: ArchiverHost
+        _ destination: Destination, _ settings: HistorySettings, directory: DataDirectory, identity: Identity,
+        host: ArchiverHost
     ) {
         self.destination = destination
         self.settings = settings
@@ -88,8 +90,11 @@ final class Shipper {
         self.forgetting = forgetting
         caughtUpIndex = index
         if progress.firstEntry == 0 { startOver(after: index) }
-        // The members that were present have run their command for all that is forgotten, and the archive may be a clean one by now.
-        if case .command = destination, let entry = forgetting?.entry, entry > logEndAtStart, entry <= index, !isWithholding {
+        // The members that were present have run their command for all that is forgotten, and the archive may be a
+        // clean one by now.
+        if case .command = destination, let entry = forgetting?.entry, entry > logEndAtStart, entry <= index,
+            !isWithholding
+        {
             progress.firstEntry = entry + 1
             store()
         }
@@ -112,7 +117,9 @@ final class Shipper {
     var isWithholding: Bool { forgetting.map { $0.entry < progress.firstEntry } ?? false }
 
     /// Whether the file has yet to be delivered.
-    func awaits(_ item: HistoryItem) -> Bool { progress.lacks(item) && !(isWithholding && item.isErased(by: forgetting)) }
+    func awaits(_ item: HistoryItem) -> Bool {
+        progress.lacks(item) && !(isWithholding && item.isErased(by: forgetting))
+    }
 
     func updatePeers(_ reports: ArchiveMailbox.Incoming, index: UInt64, at now: MonotonicTime) {
         peers.update(reports, destination: destinationHash, index: index, at: now)
@@ -129,7 +136,8 @@ final class Shipper {
         if max(stored.end, stored.base) <= logEnd { progress = stored } else { store() }
         guard case .directory(let archive) = destination else { return }
         waitingSince = now
-        probe = ArchiverJob(.archive, on: host) { [isNew] (_) throws(StorageError) in try Delivery.prepare(archive, isNew: isNew)
+        probe = ArchiverJob(.archive, on: host) { [isNew] (_) throws(StorageError) in
+            try Delivery.prepare(archive, isNew: isNew)
         }
     }
 
@@ -153,7 +161,8 @@ final class Shipper {
         report(.failed("\(archive) has not responded for \(Self.hangSeconds) s; check its volume"))
     }
 
-    /// Without the progress, the next process archives some files again, and takes those that are gone by then for a gap.
+    /// Without the progress, the next process archives some files again, and takes those that are gone by then for a
+    /// gap.
     private func store() {
         do throws(StorageError) {
             try FileOperations.makeDurableDirectory(FileOperations.directoryOf(progressPath), withParents: false)
@@ -186,7 +195,7 @@ final class Shipper {
                 if let tail, !delivery.item.file.isBase {
                     peers.separate = tail.separate
                     self.tail = tail
-                 }
+                }
                 record(delivery.item, substitutes: substitutes, at: time)
             case .success(.filesMissing(let path)):
                 status.failures += 1
@@ -248,9 +257,11 @@ final class Shipper {
         return base.start <= segment.start || segment.file.isOpen ? [base, segment] : [segment, base]
     }
 
-    /// A process delivers its first file itself, and so does one after a failure, so that a broken destination shows before it
-    /// is needed.
-    private func mayRelyOnPeers(for item: HistoryItem) -> Bool { !receipts.isEmpty && !isFailing && !peers.isDisputed(item) }
+    /// A process delivers its first file itself, and so does one after a failure, so that a broken destination shows
+    /// before it is needed.
+    private func mayRelyOnPeers(for item: HistoryItem) -> Bool {
+        !receipts.isEmpty && !isFailing && !peers.isDisputed(item)
+    }
 
     private func substitutes(for item: HistoryItem) -> [HistoryFile] {
         guard !item.file.isBase, mayRelyOnPeers(for: item) else { return [] }
@@ -268,8 +279,8 @@ final class Shipper {
                 || progress.canSkipBases(of: item.timeline, wallTime: time.wall, interval: settings.archiveBaseInterval))
     }
 
-    /// Starts the next deliveries. The command runs for one file at a time. In the directory, segments do not wait for a base
-    /// snapshot, whose copy may take much longer than the archive interval.
+    /// Starts the next deliveries. The command runs for one file at a time. In the directory, segments do not wait for
+    /// a base snapshot, whose copy may take much longer than the archive interval.
     ///
     /// - Parameter previous: The destination that must have a file first.
     func start(_ contents: HistoryContents, staged: HistoryItem?, after previous: Shipper?, at time: ArchiverTime) {
@@ -290,7 +301,8 @@ final class Shipper {
                 archive: settings.archiveDirectory, substitutes: substitutes,
                 lastIndex: max(logEndAtStart, contents.state.index, item.end),
                 reach: progress.timeline == item.timeline ? 0 : contents.endOfWindow(with: item),
-                forgottenUpTo: item.isErased(by: forgetting) ? forgetting?.upTo : nil, mayPostpone: mayWait(with: item, at: time))
+                forgottenUpTo: item.isErased(by: forgetting) ? forgetting?.upTo : nil,
+                mayPostpone: mayWait(with: item, at: time))
             switch destination {
             case .directory(let archive):
                 guard isReady, !running.contains(where: { $0.item.file.isBase == item.file.isBase }) else { continue }
@@ -300,7 +312,8 @@ final class Shipper {
                 let newest = peers.files(of: item.timeline).compactMap(\.last)
                 let job = ArchiverJob(.archive, on: host) { [isNew, tail] (cancellation) throws(StorageError) in
                     try Delivery.prepare(archive, isNew: isNew)
-                    return try delivery.copy(into: archive, expecting: expected, tail: tail, peerFiles: newest, cancellation)
+                    return try delivery.copy(
+                        into: archive, expecting: expected, tail: tail, peerFiles: newest, cancellation)
                 }
                 running.append(Running(item: item, job: job))
             case .command:

@@ -4,7 +4,8 @@ import RaftLog
 import StateTransfer
 import StorageFiles
 
-/// A data directory as the source of an offline command: whatever is readable of its databases, and how current they are.
+/// A data directory as the source of an offline command: whatever is readable of its databases, and how current they
+/// are.
 ///
 /// A log that ends too early is accepted, because its entries are sound. Confined to one thread.
 package struct DirectorySource {
@@ -21,15 +22,17 @@ package struct DirectorySource {
     private static let maxPolls = 30
     private static let pollMicroseconds: UInt32 = 100_000
 
-    /// On a running member of a cluster, the files show only after about 0.1 s that an entry was committed. This waits until they
-    /// cover the entries that were in the log when first opened, so that no write acknowledged earlier is omitted.
+    /// On a running member of a cluster, the files show only after about 0.1 s that an entry was committed. This waits
+    /// until they cover the entries that were in the log when first opened, so that no write acknowledged earlier is
+    /// omitted.
     package init(_ directory: DataDirectory) {
         let signal = FlushSignal(directory)
         let isResponsive = signal.requestUnloggedChanges()
         defer { signal.setRequested(false) }
         var source = DirectorySource(directory, isResponsive: isResponsive)
         let lastIndex = source.freshness.logEnd
-        for poll in 0..<Self.maxPolls where source.freshness.committed < lastIndex && directory.lockHolder != .unlocked {
+        for poll in 0..<Self.maxPolls where source.freshness.committed < lastIndex && directory.lockHolder != .unlocked
+        {
             // The commit marker is overdue. This user may be unable to read it.
             if poll == 2 { signal.setRequested(true) }
             usleep(Self.pollMicroseconds)
@@ -53,8 +56,8 @@ package struct DirectorySource {
         opened?.advanceCommitIndex(to: freshness.committed)
     }
 
-    /// Has a running member or recorder flush, for a command that does not apply the log. If it does not respond, the command reads
-    /// less than `freshness` expects, and so gets a note.
+    /// Has a running member or recorder flush, for a command that does not apply the log. If it does not respond, the
+    /// command reads less than `freshness` expects, and so gets a note.
     package func requestFlush() {
         guard directory.lockHolder != .unlocked else { return }
         // A recorder flushes no unconfirmed entry.

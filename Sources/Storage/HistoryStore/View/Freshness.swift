@@ -5,17 +5,20 @@ import StorageFiles
 
 /// How current the files of a data directory are, and so what a result that is made from them lacks.
 ///
-/// Every offline command gets its commit index and its notes from here. The files of one directory need not end at the same entry:
-/// a power cut takes what was not synced, and a copy of a running member has each file from another moment. See "How current a
-/// source is" in docs/architecture/storage.md.
+/// Every offline command gets its commit index and its notes from here. The files of one directory need not end at the
+/// same entry: a power cut takes what was not synced, and a copy of a running member has each file from another moment.
+/// See "How current a source is" in docs/architecture/storage.md.
 package struct Freshness: Sendable {
-    /// The last entry that the databases have and that is known to be committed. No later one may be applied from the log.
+    /// The last entry that the databases have and that is known to be committed. No later one may be applied from the
+    /// log.
     package private(set) var committed: Index
     /// The last entry of the log; 0 if that is unreadable.
     package private(set) var logEnd: Index = 0
-    /// The reason why no member may continue with this log: it may lack an entry or a vote that the member has acknowledged.
+    /// The reason why no member may continue with this log: it may lack an entry or a vote that the member has
+    /// acknowledged.
     package private(set) var logDefect: StorageError?
-    /// The entries that a recorder has logged since a reconnect, while its comparison is unfinished. `tree.db` has all others.
+    /// The entries that a recorder has logged since a reconnect, while its comparison is unfinished. `tree.db` has all
+    /// others.
     package private(set) var unconfirmedTail: UncommittedTail?
     /// Set if a recorder may have received changes that it has not written.
     package private(set) var recorderNotice: String?
@@ -30,7 +33,9 @@ package struct Freshness: Sendable {
     ///   - log: The log, which may be short, or the error with which it failed to open.
     ///   - stored: The stored state, read before the log was opened; nil if it is missing or unreadable.
     ///   - isResponsive: The result of `FlushSignal.requestUnloggedChanges`.
-    package init(of directory: DataDirectory, log: Result<LogContents, StorageError>, stored: StoredState?, isResponsive: Bool) {
+    package init(
+        of directory: DataDirectory, log: Result<LogContents, StorageError>, stored: StoredState?, isResponsive: Bool
+    ) {
         path = directory.path
         committed = stored?.state.applied.index ?? 0
         let isRunning = directory.lockHolder != .unlocked
@@ -60,8 +65,8 @@ package struct Freshness: Sendable {
         } catch { logDefect = error }
     }
 
-    /// Only applied entries are recorded, and a segment is synced, unlike `tree.db` and the commit marker. An unreadable history
-    /// only proves less; the commands that use it report its errors.
+    /// Only applied entries are recorded, and a segment is synced, unlike `tree.db` and the commit marker. An
+    /// unreadable history only proves less; the commands that use it report its errors.
     private mutating func readEndOfHistory(of directory: DataDirectory, _ log: LogContents) {
         let catalog = SegmentCatalog(directory: directory.history, after: committed.value)
         guard let files = try? HistoryDirectory(of: directory, cluster: log.identity.cluster, catalog: catalog),
@@ -69,10 +74,13 @@ package struct Freshness: Sendable {
         else { return }
         if end > logEnd { historyEnd = end }
         let index = min(end, logEnd)
-        // Terms alone do not tell apart two clusters that were created with the same flags, but the times of their entries do.
-        guard index > committed, let part = files.history.parts.first(where: { $0.start < index.value && index.value <= $0.end }),
+        // Terms alone do not tell apart two clusters that were created with the same flags, but the times of their
+        // entries do.
+        guard index > committed,
+            let part = files.history.parts.first(where: { $0.start < index.value && index.value <= $0.end }),
             let recorded = try? part.segment.open().position(at: index.value),
-            (try? log.link(at: index).position.term) == recorded.term, (try? log.time(at: index)) == recorded.position.time
+            (try? log.link(at: index).position.term) == recorded.term,
+            (try? log.time(at: index)) == recorded.position.time
         else { return }
         committed = index
     }
@@ -94,12 +102,13 @@ package struct Freshness: Sendable {
         guard logEnd > 0 || markedEnd > 0, reached > logEnd else {
             return logDefect.map { "the end of the log cannot be verified, so the last writes may be missing: \($0)" }
         }
-        return "the log ends at index \(logEnd), but the member had reached \(reached), so writes after index \(last) may be "
+        return
+            "the log ends at index \(logEnd), but the member had reached \(reached), so writes after index \(last) may be "
             + "missing: \(path) is a copy of a running member, or has lost the end of log.db-wal. Prefer the original, if it exists"
     }
 
-    /// The notes for a result that is meant as the latest state, and has the entries up to `index`. Empty if it lacks nothing that
-    /// the member had.
+    /// The notes for a result that is meant as the latest state, and has the entries up to `index`. Empty if it lacks
+    /// nothing that the member had.
     package func notices(after index: Index) -> [String] {
         var notices: [String] = []
         if let first = unconfirmedTail?.first, index >= first {

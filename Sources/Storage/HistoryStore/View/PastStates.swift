@@ -13,8 +13,8 @@ package enum ScanStep: Sendable {
 
 /// Reads the keys at any index of a history, without copying a store.
 ///
-/// The state at an index is a complete state in the same window, the anchor, overlaid with the differences between the two.
-/// Confined to one thread.
+/// The state at an index is a complete state in the same window, the anchor, overlaid with the differences between the
+/// two. Confined to one thread.
 package final class PastStates {
     /// A complete state.
     final class Anchor {
@@ -47,7 +47,7 @@ package final class PastStates {
     init(_ changes: RecordedHistory, anchors: [Anchor]) {
         self.changes = changes
         self.anchors = anchors
-     }
+    }
 
     /// Visits the selected keys that exist at `index`, in byte order. No lock of a segment is held while `body` runs.
     ///
@@ -58,7 +58,8 @@ package final class PastStates {
         try changes.windows.require(after: index, upTo: index)
         var from = keys.range.start
         while let anchor = anchor(for: index) {
-            guard let failure = try scan(keys, from: &from, at: index, over: anchor, withValues: withValues, body) else { return }
+            guard let failure = try scan(keys, from: &from, at: index, over: anchor, withValues: withValues, body)
+            else { return }
             failures.append(failure)
             anchors.removeAll { $0 === anchor }
         }
@@ -72,7 +73,9 @@ package final class PastStates {
         guard let window = changes.windows.first(where: { $0.contains(index) }) else { return nil }
         let candidates = anchors.filter { window.contains($0.index) }
         return candidates.first { !$0.isBase && !$0.isEmpty }
-            ?? candidates.min { max($0.index, index) - min($0.index, index) < max($1.index, index) - min($1.index, index) }
+            ?? candidates.min {
+                max($0.index, index) - min($0.index, index) < max($1.index, index) - min($1.index, index)
+            }
     }
 
     /// Returns the anchor's error if it failed. Another anchor can then continue at `from`.
@@ -88,12 +91,15 @@ package final class PastStates {
             if anchor.index == index { return KeyPage() }
             let page = try changes.differences(
                 of: keys, after: min(index, anchor.index), upTo: max(index, anchor.index), limit: limit)
-            return KeyPage(keys: page.differences.map { ($0.key, index < anchor.index ? $0.before : $0.after) }, next: page.next)
+            return KeyPage(
+                keys: page.differences.map { ($0.key, index < anchor.index ? $0.before : $0.after) }, next: page.next)
         }
         while true {
             var next: (key: [UInt8], state: KeyState?)?
             do { next = try stored.first(from: from) } catch { return error }
-            if let change = try changed.first(from: from), next.map({ change.key.compareBytes(to: $0.key) <= 0 }) ?? true {
+            if let change = try changed.first(from: from),
+                next.map({ change.key.compareBytes(to: $0.key) <= 0 }) ?? true
+            {
                 next = change
             }
             guard let next else { return nil }
@@ -110,7 +116,8 @@ package final class PastStates {
     }
 }
 
-/// A forward-only cursor over pages of keys. The pages grow while they are read to their end, so a short scan reads little.
+/// A forward-only cursor over pages of keys. The pages grow while they are read to their end, so a short scan reads
+/// little.
 private struct PagedKeys<Failure: Error> {
     private let selection: KeySelection
     private let maxItems: Int
@@ -119,7 +126,9 @@ private struct PagedKeys<Failure: Error> {
     private var next: [UInt8]?
     private var items = 4
 
-    init(_ selection: KeySelection, maxItems: Int, fetch: @escaping (KeySelection, PageLimit) throws(Failure) -> KeyPage) {
+    init(
+        _ selection: KeySelection, maxItems: Int, fetch: @escaping (KeySelection, PageLimit) throws(Failure) -> KeyPage
+    ) {
         self.selection = selection
         self.maxItems = maxItems
         self.fetch = fetch

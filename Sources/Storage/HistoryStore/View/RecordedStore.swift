@@ -7,8 +7,8 @@ import StorageFiles
 
 /// The history of a data directory or of one timeline of an archive, with the complete states that belong to it.
 ///
-/// Nothing is written anywhere: committed entries that a directory has not flushed yet are recorded in a segment in memory.
-/// Confined to one thread.
+/// Nothing is written anywhere: committed entries that a directory has not flushed yet are recorded in a segment in
+/// memory. Confined to one thread.
 package struct RecordedStore {
     package let history: RecordedHistory
     package let states: PastStates
@@ -20,7 +20,9 @@ package struct RecordedStore {
     package private(set) var skipped: [StorageError]
 
     package init(archive files: HistoryDirectory) throws(StorageError) {
-        guard !files.windows.isEmpty else { throw files.unreadable.first?.error ?? .rejected("\(files.path) has no entries") }
+        guard !files.windows.isEmpty else {
+            throw files.unreadable.first?.error ?? .rejected("\(files.path) has no entries")
+        }
         try self.init(files, tail: nil, stored: nil)
         staleness = files.unreadableAfterEnd.first?.error
     }
@@ -31,8 +33,8 @@ package struct RecordedStore {
         try self.init(nil, tail: nil, stored: (reader, StateMark(reader.state())))
     }
 
-    /// - Parameter reader: The directory's databases, or the error with which they failed to open. The history then takes their
-    ///   place as far as it can.
+    /// - Parameter reader: The directory's databases, or the error with which they failed to open. The history then
+    ///   takes their place as far as it can.
     /// - Parameter catalog: See `HistoryDirectory.init`.
     package init(
         _ directory: DataDirectory, reader: Result<DirectoryReader, StorageError>, catalog: SegmentCatalog? = nil,
@@ -43,7 +45,9 @@ package struct RecordedStore {
         }
     }
 
-    private init(_ files: HistoryDirectory?, tail: SegmentCatalog.Item?, stored: (reader: StateReader, mark: StateMark)?)
+    private init(
+        _ files: HistoryDirectory?, tail: SegmentCatalog.Item?, stored: (reader: StateReader, mark: StateMark)?
+    )
         throws(StorageError)
     {
         let bases = files?.bases ?? []
@@ -52,9 +56,12 @@ package struct RecordedStore {
             (files?.history.parts.map(\.segment) ?? []) + [tail].compactMap { $0 },
             bases: bases.map(\.mark.position) + [stored?.mark.position].compactMap { $0 })
         var anchors = bases.map { base in
-            PastStates.Anchor(index: base.mark.index, isBase: true) { () throws(StorageError) in try base.openVerified() }
+            PastStates.Anchor(index: base.mark.index, isBase: true) { () throws(StorageError) in try base.openVerified()
+            }
         }
-        if history.parts.first?.segment.header.start == .origin { anchors.append(PastStates.Anchor(index: 0, open: nil)) }
+        if history.parts.first?.segment.header.start == .origin {
+            anchors.append(PastStates.Anchor(index: 0, open: nil))
+        }
         if let stored { anchors.append(PastStates.Anchor(index: stored.mark.index) { stored.reader }) }
         states = PastStates(history, anchors: anchors)
         lastIndex = history.windows.last?.end.index ?? 0
@@ -63,7 +70,9 @@ package struct RecordedStore {
 
     // MARK: With the state database
 
-    private init(_ reader: DirectoryReader, _ catalog: SegmentCatalog?, _ progress: ProgressReport?) throws(StorageError) {
+    private init(_ reader: DirectoryReader, _ catalog: SegmentCatalog?, _ progress: ProgressReport?)
+        throws(StorageError)
+    {
         let stored = (reader: reader.stateReader, mark: StateMark(try reader.stateReader.state()))
         func recordTail() throws(StorageError) -> SegmentCatalog.Item? {
             let recorder = try TailRecorder(stored.reader)
@@ -75,7 +84,8 @@ package struct RecordedStore {
         var tail: SegmentCatalog.Item?
         do throws(StorageError) {
             // The segments are listed after the state database was opened, so they reach at least as far.
-            let files = try HistoryDirectory(of: reader.directory, cluster: reader.log.identity.cluster, catalog: catalog)
+            let files = try HistoryDirectory(
+                of: reader.directory, cluster: reader.log.identity.cluster, catalog: catalog)
             try files.require(stored.mark, of: reader.directory.stateDatabase)
             if !files.windows.contains(where: { $0.contains(stored.mark.index) && $0.contains(committed) }) {
                 tail = try recordTail()
@@ -97,7 +107,8 @@ package struct RecordedStore {
     private static let maxReplayedBytes = 128 << 20
 
     private init(
-        _ directory: DataDirectory, failingWith failure: StorageError, _ catalog: SegmentCatalog?, _ progress: ProgressReport?
+        _ directory: DataDirectory, failingWith failure: StorageError, _ catalog: SegmentCatalog?,
+        _ progress: ProgressReport?
     ) throws(StorageError) {
         let log = try? DirectoryReader.logOnly(directory, allowsShortLog: true)
         guard let files = try? HistoryDirectory(of: directory, cluster: log?.identity.cluster, catalog: catalog),
@@ -113,7 +124,8 @@ package struct RecordedStore {
         if caughtUp != nil { skipped.append(failure) } else { staleness = failure }
     }
 
-    private static func openState(of directory: DataDirectory, agreeingWith files: HistoryDirectory) throws(StorageError)
+    private static func openState(of directory: DataDirectory, agreeingWith files: HistoryDirectory)
+        throws(StorageError)
         -> (reader: StateReader, mark: StateMark)
     {
         let reader = try StateReader(directory.openReadOnly(directory.stateDatabase, Schema.state))
@@ -134,7 +146,9 @@ package struct RecordedStore {
         else { return nil }
         let base = files.bases.last { window.contains($0.mark.index) }
         let parts = files.history.parts.filter { $0.end > base?.mark.index ?? 0 }
-        guard parts.reduce(0, { $0 + (FileOperations.size($1.segment.path) ?? 0) }) <= maxReplayedBytes else { return nil }
+        guard parts.reduce(0, { $0 + (FileOperations.size($1.segment.path) ?? 0) }) <= maxReplayedBytes else {
+            return nil
+        }
         let reader =
             if let base { try base.openVerified() } else { try StateWriter(":memory:", maxV2Events: 0).reader() }
         let recorder = try TailRecorder(reader)
@@ -188,7 +202,8 @@ extension BaseSnapshot {
 extension HistoryDirectory {
     /// Throws if the history has the index of `mark`, but another state there.
     fileprivate func require(_ mark: StateMark, of file: String) throws(StorageError) {
-        guard windows.contains(where: { $0.contains(mark.index) }), let recorded = try? history.position(at: mark.index),
+        guard windows.contains(where: { $0.contains(mark.index) }),
+            let recorded = try? history.position(at: mark.index),
             recorded != mark.position
         else { return }
         throw .rejected("\(path) and \(file) disagree about index \(mark.index), so they belong to different histories")

@@ -1,8 +1,10 @@
 import EtcdFormats
 
-/// Decides whether a member's data is fit to enter the election of an import, from etcd's alarms and the other members' hashes.
+/// Decides whether a member's data is fit to enter the election of an import, from etcd's alarms and the other members'
+/// hashes.
 ///
-/// etcd's database has no checksums, so only another member can show that it is corrupt. See docs/architecture/import.md.
+/// etcd's database has no checksums, so only another member can show that it is corrupt. See
+/// docs/architecture/import.md.
 package struct ImportComparison {
     package enum Verdict: Equatable {
         /// The member may enter the election, or adopt its result.
@@ -52,27 +54,37 @@ package struct ImportComparison {
     /// The last revision up to which another member has confirmed this one's keys; 0 if none has.
     package var confirmedRevision: Int64 {
         all.filter { $0.member != own.member }.compactMap { other -> Int64? in
-            guard let common = Self.commonRevisions(own, other), let hash = Self.hash(of: own, common) else { return nil }
+            guard let common = Self.commonRevisions(own, other), let hash = Self.hash(of: own, common) else {
+                return nil
+            }
             return hash == Self.hash(of: other, common) ? common.upperBound : nil
         }.max() ?? 0
     }
 
-    package func isMarked(_ member: UInt64) -> Bool { latest.contents.corruptMembers.contains { $0 == member || $0 == 0 } }
+    package func isMarked(_ member: UInt64) -> Bool {
+        latest.contents.corruptMembers.contains { $0 == member || $0 == 0 }
+    }
 
     package func isMajority(_ members: [UInt64]) -> Bool {
         latest.log.voterSets.allSatisfy { $0.count(where: members.contains) > $0.count / 2 }
     }
 
-    private func differs(_ one: ImportVote, _ other: ImportVote) -> Bool { !supporters(of: one, against: other).isEmpty }
+    private func differs(_ one: ImportVote, _ other: ImportVote) -> Bool {
+        !supporters(of: one, against: other).isEmpty
+    }
 
-    private func isOutvoted(_ vote: ImportVote) -> Bool { all.contains { isMajority(supporters(of: $0, against: vote)) } }
+    private func isOutvoted(_ vote: ImportVote) -> Bool {
+        all.contains { isMajority(supporters(of: $0, against: vote)) }
+    }
 
-    /// The members that agree with `one` where it differs from `other`, including itself; none if they do not differ. A member
-    /// that lags behind the difference agrees with both, and so supports neither.
+    /// The members that agree with `one` where it differs from `other`, including itself; none if they do not differ. A
+    /// member that lags behind the difference agrees with both, and so supports neither.
     private func supporters(of one: ImportVote, against other: ImportVote) -> [UInt64] {
         let measures: [(ImportVote) -> UInt64?] = [
             { vote in Self.commonRevisions(one, other).flatMap { Self.hash(of: vote, $0) } },
-            { ($0.log.lastTerm, $0.log.lastIndex) == (one.log.lastTerm, one.log.lastIndex) ? $0.contents.endHash : nil },
+            {
+                ($0.log.lastTerm, $0.log.lastIndex) == (one.log.lastTerm, one.log.lastIndex) ? $0.contents.endHash : nil
+            },
         ]
         for measure in measures {
             guard let hash = measure(one), let otherHash = measure(other), hash != otherHash else { continue }

@@ -19,7 +19,8 @@ package struct ImportRehearsal {
     package let installation: Duration
     package let stateBytes: Int
 
-    /// A copy can catch etcd halfway through a record, or while it removes a file. Only a rejection that repeats is the data's.
+    /// A copy can catch etcd halfway through a record, or while it removes a file. Only a rejection that repeats is the
+    /// data's.
     private static let maxAttempts = 3
     /// Left free for the running etcd, which may share the disk.
     private static let reserveMiB = 256
@@ -36,7 +37,9 @@ package struct ImportRehearsal {
         let scratch = try ScratchDirectory()
         defer { withExtendedLifetime(scratch) {} }
         let copy = ImportSite(DataDirectory(path: scratch.path), walDirectory: nil)
-        let files = [site.snapshots, site.wal].flatMap { parent in FileOperations.names(in: parent).map { parent + "/" + $0 } }
+        let files = [site.snapshots, site.wal].flatMap { parent in
+            FileOperations.names(in: parent).map { parent + "/" + $0 }
+        }
         let copiedMiB = files.compactMap(FileOperations.size).reduce(0, +) >> 20
         let freeMiB = copy.freeMiB
         func requireSpace(converted: Int) throws(StorageError) {
@@ -78,7 +81,8 @@ package struct ImportRehearsal {
         installation = start.duration(to: .now) - conversion
     }
 
-    private static func copyFiles(endingIn suffix: String, from source: String, to target: String) throws(StorageError) {
+    private static func copyFiles(endingIn suffix: String, from source: String, to target: String) throws(StorageError)
+    {
         try FileOperations.makeDirectories(target)
         for name in try FileOperations.list(source) where name.hasSuffix(suffix) {
             try FileOperations.requireFile(source + "/" + name, followLinks: true)

@@ -35,7 +35,9 @@ package struct ImportSite {
                     + "in --data-dir, and start again")
         }
         for path in [directory.path, member] where access(path, W_OK) != 0 {
-            reject("cannot write to \(path): \(FileOperations.errorText(errno)); start as etcd's user, on a writable volume")
+            reject(
+                "cannot write to \(path): \(FileOperations.errorText(errno)); start as etcd's user, on a writable volume"
+            )
         }
         if let walDirectory {
             do { try WALDirectory(path: walDirectory).requireVacant(for: directory) } catch { problems.append(error) }
@@ -47,8 +49,8 @@ package struct ImportSite {
 
     /// The converted state exists twice for a moment, as a backup and as the state database.
     ///
-    /// - Parameter converted: Its size in bytes. Until that is known, the size of etcd's files is the estimate. Short keys and
-    ///   values take more than that, because they are stored twice.
+    /// - Parameter converted: Its size in bytes. Until that is known, the size of etcd's files is the estimate. Short
+    ///   keys and values take more than that, because they are stored twice.
     package func neededMiB(converted: Int = 0) -> Int {
         let latest = FileOperations.names(in: snapshots).last { $0.hasSuffix(".snap") }
         let bytes = ["db", latest].compactMap { $0.flatMap { FileOperations.size(snapshots + "/" + $0) } }.reduce(0, +)

@@ -90,7 +90,8 @@ package struct ImportVote: Codable, Equatable, Sendable {
             source = decided
         } else if isRunning, hasMajority(others) {
             win(term: others.map(\.log.term).max() ?? 0, members: memberIDs)
-        } else if candidate == member || others.contains(where: { $0.member == candidate && $0.candidate != candidate }) {
+        } else if candidate == member || others.contains(where: { $0.member == candidate && $0.candidate != candidate })
+        {
             // The vote is free: it is still this member's own, or its candidate has withdrawn and so can never win.
             let best = others.filter { $0.isRunning && $0.rank > rank }.max { $0.rank < $1.rank }
             if let best { candidate = best.member }
@@ -107,7 +108,8 @@ package struct ImportVote: Codable, Equatable, Sendable {
         return log.voterSets.allSatisfy { voters in voters.count(where: supporters.contains) > voters.count / 2 }
     }
 
-    /// The cluster continues in the highest known term, because some clients distrust a member whose term has decreased.
+    /// The cluster continues in the highest known term, because some clients distrust a member whose term has
+    /// decreased.
     private mutating func win(term: UInt64, members: [UInt64]) {
         source = Source(
             member: member, index: max(log.lastIndex, log.committed), term: max(term, log.term, log.lastTerm),

@@ -25,7 +25,8 @@ package final class InPlaceImport {
         var vote: ImportVote
         /// The directory of etcd's WAL: absolute, or relative to etcd's `member/`.
         let wal: String
-        /// True once this member has had a Raft log. If that is lost later, etcd's outdated data must not take its place.
+        /// True once this member has had a Raft log. If that is lost later, etcd's outdated data must not take its
+        /// place.
         var isFinished = false
     }
 
@@ -74,7 +75,8 @@ package final class InPlaceImport {
         let (vote, systemKeys) = try etcd.survey()
         let member = FileOperations.resolved(directory.member) + "/"
         let resolved = FileOperations.resolved(wal)
-        record = Record(vote: vote, wal: resolved.hasPrefix(member) ? String(resolved.dropFirst(member.count)) : resolved)
+        record = Record(
+            vote: vote, wal: resolved.hasPrefix(member) ? String(resolved.dropFirst(member.count)) : resolved)
         self.etcd = etcd
         members = systemKeys.members + systemKeys.removedMembers
         record.vote.isBinding = false
@@ -103,7 +105,8 @@ package final class InPlaceImport {
             hashes = try database.revisionHashes()
         }
         return ImportVote.Contents(
-            compacted: hashes.compacted, revision: hashes.latest, endHash: outcome.endHash, corruptMembers: outcome.corruptMembers
+            compacted: hashes.compacted, revision: hashes.latest, endHash: outcome.endHash,
+            corruptMembers: outcome.corruptMembers
         )
     }
 
@@ -181,15 +184,16 @@ package final class InPlaceImport {
         Failpoint.hit("import.voted")
     }
 
-    /// Creates the member's databases. The source restores its converted data. Any other member gets an empty log, so that it receives
-    /// the source's state as a Raft snapshot.
+    /// Creates the member's databases. The source restores its converted data. Any other member gets an empty log, so
+    /// that it receives the source's state as a Raft snapshot.
     ///
-    /// - Parameter clusterVersion: The initial cluster version. Without one, it would be the lowest until all members run, and some
-    ///   clients choose their API by it.
+    /// - Parameter clusterVersion: The initial cluster version. Without one, it would be the lowest until all members
+    ///   run, and some clients choose their API by it.
     /// - Returns: Warnings for the operator.
     package func finish(from source: ImportVote.Source, clusterVersion: String?) throws(StorageError) -> [String] {
         let identity = Identity(
-            member: MemberID(vote.member), cluster: ClusterID(vote.cluster), origin: "imported from etcd at index \(source.index)"
+            member: MemberID(vote.member), cluster: ClusterID(vote.cluster),
+            origin: "imported from etcd at index \(source.index)"
         )
         try directory.prepareNewLog()
         if source.member == vote.member {
@@ -209,7 +213,9 @@ package final class InPlaceImport {
         }
     }
 
-    private func restore(as identity: Identity, _ source: ImportVote.Source, _ clusterVersion: String?) throws(StorageError) {
+    private func restore(as identity: Identity, _ source: ImportVote.Source, _ clusterVersion: String?)
+        throws(StorageError)
+    {
         var members = members
         for position in members.indices {
             let isKept = source.members.contains { $0.id == members[position].id.value }

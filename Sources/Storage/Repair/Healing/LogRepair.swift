@@ -6,11 +6,11 @@ import StateStore
 import StateTransfer
 import StorageFiles
 
-/// Compacts a log whose applied entries are corrupt, by copying the rest to a new file. SQLite cannot delete a row that it cannot
-/// read.
+/// Compacts a log whose applied entries are corrupt, by copying the rest to a new file. SQLite cannot delete a row that
+/// it cannot read.
 ///
-/// The term, the vote and all entries that the state database lacks are kept, and must be intact. The old file is complete until one
-/// rename replaces it, so a crash leaves nothing to resume.
+/// The term, the vote and all entries that the state database lacks are kept, and must be intact. The old file is
+/// complete until one rename replaces it, so a crash leaves nothing to resume.
 package struct LogRepair {
     private let directory: DataDirectory
 
@@ -29,7 +29,9 @@ package struct LogRepair {
         func repair() -> Bool {
             do {
                 let index = try rewrite(maxV2Events: maxV2Events)
-                warn("\(directory.log) was corrupt; rewrote it without the applied entries up to index \(index). Check the disk")
+                warn(
+                    "\(directory.log) was corrupt; rewrote it without the applied entries up to index \(index). Check the disk"
+                )
                 return true
             } catch {
                 warn("cannot repair the log: \(error)")
@@ -72,14 +74,16 @@ package struct LogRepair {
         else { throw .rejected("\(directory.stateDatabase) cannot take the place of the corrupt entries") }
         let applied = try durableState(maxV2Events: maxV2Events)
         // The check includes the last applied entry, whose checksum becomes the start of the chain.
-        var tail = try log.link(at: applied.index > log.compactionPoint.position.index ? applied.index.previous : applied.index)
+        var tail = try log.link(
+            at: applied.index > log.compactionPoint.position.index ? applied.index.previous : applied.index)
         try log.visit(from: tail) { entry, checksum in
             tail = ChainLink(position: entry.position, checksum: checksum)
             return true
         }
         try log.requireHardState(consistentWith: tail)
         try Verification.compare(
-            applied: applied, compactionPoint: log.compactionPoint.position, tail: tail.position, file: directory.stateDatabase,
+            applied: applied, compactionPoint: log.compactionPoint.position, tail: tail.position,
+            file: directory.stateDatabase,
             log: log)
 
         assert(
@@ -89,7 +93,8 @@ package struct LogRepair {
         defer { withExtendedLifetime(scratch) {} }
         let copy = scratch.path + "/log.db"
         try LogCopy.make(
-            of: log, after: log.link(at: applied.index), upTo: log.last(), to: copy, origin: log.identity.origin, progress: nil)
+            of: log, after: log.link(at: applied.index), upTo: log.last(), to: copy, origin: log.identity.origin,
+            progress: nil)
         log.connection.close()
         for path in [copy, directory.log] { try Self.removeWAL(of: path) }
         FileOperations.copyPermissions(from: directory.log, to: copy)
@@ -99,7 +104,8 @@ package struct LogRepair {
         return applied.index
     }
 
-    /// Verifies and checkpoints the state database, which becomes the only copy of the applied entries. Returns its position.
+    /// Verifies and checkpoints the state database, which becomes the only copy of the applied entries. Returns its
+    /// position.
     private func durableState(maxV2Events: Int) throws(StorageError) -> LogPosition {
         let state = try StateWriter(directory.stateDatabase, maxV2Events: maxV2Events)
         defer { state.closeWithoutWriting() }
@@ -129,7 +135,8 @@ package struct LogRepair {
     }
 }
 
-/// One pass over the checksum chain of a log, in short slices. Entries that are appended after it began wait for the next pass.
+/// One pass over the checksum chain of a log, in short slices. Entries that are appended after it began wait for the
+/// next pass.
 package struct LogScrub {
     private let path: String
     private var verified: Index = 0

@@ -7,10 +7,11 @@ import StateStore
 import StateTransfer
 import StorageFiles
 
-/// Replaces the state database of a member that is not running, and keeps its term, its vote and the entries that it acknowledged.
+/// Replaces the state database of a member that is not running, and keeps its term, its vote and the entries that it
+/// acknowledged.
 ///
-/// Any state at a committed entry will do, provided that the log has no gap after it: the member then applies the rest as after
-/// a crash. See docs/architecture/history.md#healing.
+/// Any state at a committed entry will do, provided that the log has no gap after it: the member then applies the rest
+/// as after a crash. See docs/architecture/history.md#healing.
 package final class StateRepair {
     package enum Replacement: Equatable {
         /// The log is complete, so start-up can apply it to a new database.
@@ -31,7 +32,8 @@ package final class StateRepair {
     package init(_ directory: DataDirectory) throws(StorageError) {
         self.directory = directory
         marker = CorruptionMarker(in: directory)
-        log = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in try LogStore(directory.log) }
+        log = try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in try LogStore(directory.log)
+        }
         try log.startMarkingEnd()
         try StateRepair.requireNoNewerSchema(directory.stateDatabase)
         // A state that is ahead of the log shows that the log has lost entries, and may be their only copy.
@@ -55,12 +57,13 @@ package final class StateRepair {
     /// Where to put a replacement. The directory is emptied at start-up.
     package var replacementPath: String { directory.transfer + "/replacement" }
 
-    /// Checks the state database once more, and removes the marker if it is sound. The error that led here may have been a passing
-    /// one, and this may be the last good copy.
+    /// Checks the state database once more, and removes the marker if it is sound. The error that led here may have
+    /// been a passing one, and this may be the last good copy.
     ///
     /// - Returns: False if the state is sound. A cancelled check returns true.
     package func confirmCorruption(isCancelled: @escaping () -> Bool) throws(StorageError) -> Bool {
-        guard FileOperations.exists(directory.stateDatabase), !marker.hasFiles, try log.pendingInstallation() == nil else {
+        guard FileOperations.exists(directory.stateDatabase), !marker.hasFiles, try log.pendingInstallation() == nil
+        else {
             return true
         }
         do throws(StorageError) {
@@ -112,15 +115,19 @@ package final class StateRepair {
             return .emptyState
         }
         let history = try HistoryDirectory(of: directory, cluster: identity.cluster)
-        guard let recorded = (log.compactionPoint == .origin ? history.windows : history.restorable).last?.end.index else {
+        guard let recorded = (log.compactionPoint == .origin ? history.windows : history.restorable).last?.end.index
+        else {
             throw .rejected("the log was compacted, and \(directory.history) has no base snapshot")
         }
         let contents = try LogContents(log.connection)
         let cancellation = CancellationToken()
-        var replay = HistoryReplay(history: history, log: contents) { _, _, _ in if isCancelled() { cancellation.cancel() } }
+        var replay = HistoryReplay(history: history, log: contents) { _, _, _ in
+            if isCancelled() { cancellation.cancel() }
+        }
         replay.cancellation = cancellation
         // The server applies the later entries itself, so that the history has no gap.
-        let state = try replay.run(upTo: max(recorded, log.compactionPoint.position.index.value), into: replacementPath).state
+        let state = try replay.run(upTo: max(recorded, log.compactionPoint.position.index.value), into: replacementPath)
+            .state
         try contents.requireCoverage(of: state, file: directory.history)
         try requireChain(after: contents.link(at: state.applied.index))
         // The replay has reproduced every state that was recorded after a sound base snapshot.
@@ -130,7 +137,8 @@ package final class StateRepair {
 
     /// Sets the corrupt files aside and puts the replacement in their place. The process must end after an error.
     ///
-    /// The marker keeps the member from starting until the last step, and all steps can be repeated with another replacement.
+    /// The marker keeps the member from starting until the last step, and all steps can be repeated with another
+    /// replacement.
     package func install(_ replacement: Replacement, reason: String) throws(StorageError) {
         try marker.create(reason: reason)
         Failpoint.hit("heal.obtained")

@@ -18,9 +18,11 @@ extension SQLValue {
     }
 }
 
-/// Reads the rows of a table in key order, and steps over pages that are unreadable (sqlite.org/fileformat2.html#b_tree_pages).
+/// Reads the rows of a table in key order, and steps over pages that are unreadable
+/// (sqlite.org/fileformat2.html#b_tree_pages).
 final class BTreeWalker {
-    /// Receives each row, and nil wherever rows may be missing. An `INTEGER PRIMARY KEY` must be the table's first column.
+    /// Receives each row, and nil wherever rows may be missing. An `INTEGER PRIMARY KEY` must be the table's first
+    /// column.
     typealias Visitor = ([SQLValue]?) throws(StorageError) -> Void
 
     private let file: PageFile
@@ -43,8 +45,8 @@ final class BTreeWalker {
         if !page.isLeaf { try walk(page.lastChild, depth: depth + 1, body) }
     }
 
-    /// The interior pages of a table with row IDs hold no rows, so nothing is lost if all children are found. Without row IDs,
-    /// one row lay between each two children.
+    /// The interior pages of a table with row IDs hold no rows, so nothing is lost if all children are found. Without
+    /// row IDs, one row lay between each two children.
     private func walkChildren(ofLost parent: UInt32, depth: Int, _ body: Visitor) throws(StorageError) {
         let (numbers, isComplete) = file.children(of: parent)
         let children = numbers.compactMap { number -> (number: UInt32, key: [SQLValue], hasRowIDs: Bool)? in
@@ -71,7 +73,9 @@ final class BTreeWalker {
         var next = page.bytes.bigEndian(at: cursor.offset, count: 4)
         var chain: Set<UInt32> = []
         while payload.count < size {
-            guard chain.insert(next).inserted, isPeeking || visited.insert(next).inserted, let overflow = file.page(next) else {
+            guard chain.insert(next).inserted, isPeeking || visited.insert(next).inserted,
+                let overflow = file.page(next)
+            else {
                 return nil
             }
             payload += overflow[4..<PageFile.usableBytes].prefix(size - payload.count)
@@ -125,7 +129,7 @@ private struct RecordCursor {
     init(_ bytes: [UInt8], at offset: Int) {
         self.bytes = bytes
         self.offset = offset
-     }
+    }
 
     mutating func varint() -> Int64? {
         var value: Int64 = 0
@@ -162,7 +166,9 @@ private struct RecordCursor {
         switch type {
         case 0: .null
         case 1...6:
-            take([1, 2, 3, 4, 6, 8][type - 1]).map { .integer($0.reduce($0[0] < 0x80 ? 0 : -1) { $0 << 8 | Int64($1) }) }
+            take([1, 2, 3, 4, 6, 8][type - 1]).map {
+                .integer($0.reduce($0[0] < 0x80 ? 0 : -1) { $0 << 8 | Int64($1) })
+            }
         case 8, 9: .integer(Int64(type - 8))
         case 12...: take((type - 12) / 2).map { type.isMultiple(of: 2) ? .blob($0) : .text($0) }
         default: nil

@@ -2,7 +2,8 @@ import Glibc
 import SQLite
 import StorageFiles
 
-/// The pages of a state database and its WAL, read without SQLite, which ends a scan at the first bad page. The format is described in sqlite.org/fileformat2.html.
+/// The pages of a state database and its WAL, read without SQLite, which ends a scan at the first bad page. The format
+/// is described in sqlite.org/fileformat2.html.
 final class PageFile {
     /// SQLite's default, which every state database has.
     static let pageBytes = 4096
@@ -39,7 +40,7 @@ final class PageFile {
         if committed == nil, let header {
             pageCount = header.bigEndian(at: 28, count: 4)
             isPageCountExact = true
-         }
+        }
         // Bounds the search of the pointer map if the stated size is false.
         let available = UInt32(clamping: (FileOperations.size(path) ?? 0) / PageFile.pageBytes + walOffsets.count + 1)
         if pageCount > available {
@@ -56,9 +57,11 @@ final class PageFile {
         var page = [UInt8](repeating: 0, count: PageFile.pageBytes)
         if number > 0, number <= pageCount {
             if let offset = walOffsets[number] {
-                // The checksum of the frame has been verified. The WAL of a file that is not sealed has no page checksums.
+                // The checksum of the frame has been verified. The WAL of a file that is not sealed has no page
+                // checksums.
                 if pread(wal, &page, page.count, off_t(offset)) == PageFile.pageBytes { return page }
-            } else if pread(database, &page, page.count, off_t(number - 1) * off_t(PageFile.pageBytes)) == PageFile.pageBytes,
+            } else if pread(database, &page, page.count, off_t(number - 1) * off_t(PageFile.pageBytes))
+                == PageFile.pageBytes,
                 !verifiesPages || PageChecksum.isValid(page, number: number)
             {
                 return page

@@ -33,7 +33,9 @@ final class ReadableTables {
         guard !isSchemaComplete || roots["schema_migrations"] != nil else {
             throw .rejected("\(path) is not an etclite state database or backup; name a data directory or a backup")
         }
-        if let id = file.page(1)?[68..<72].reduce(Int64(0), { $0 << 8 | Int64($1) }), id != Schema.state[0].applicationID {
+        if let id = file.page(1)?[68..<72].reduce(Int64(0), { $0 << 8 | Int64($1) }),
+            id != Schema.state[0].applicationID
+        {
             throw Migrator.unknownFormat(of: path, applicationID: id)
         }
         let number = try ReadableTables.schemaNumber(walker, roots["schema_migrations"]) ?? headerNumber
@@ -47,7 +49,9 @@ final class ReadableTables {
                 gapsByTable[table] = [Gap(after: nil, before: nil)]
                 continue
             }
-            try copy(table, root, walker) { progress?("reading pages", UInt64(walker.pagesRead), UInt64(file.pageCount)) }
+            try copy(table, root, walker) {
+                progress?("reading pages", UInt64(walker.pagesRead), UInt64(file.pageCount))
+            }
         }
         corruptPages = file.corrupt.sorted()
     }
@@ -117,8 +121,8 @@ final class ReadableTables {
         return roots
     }
 
-    /// Root pages are numbered in the order of their creation, so the migrations and `VACUUM` each give one layout. If part of
-    /// the schema is unreadable, the layout that the remaining rows identify supplies the rest.
+    /// Root pages are numbered in the order of their creation, so the migrations and `VACUUM` each give one layout. If
+    /// part of the schema is unreadable, the layout that the remaining rows identify supplies the rest.
     private static func rootPages(_ walker: BTreeWalker, format: Int) throws(StorageError) -> (
         roots: [String: UInt32], isComplete: Bool
     ) {

@@ -34,7 +34,9 @@ package struct LostRange: Equatable, Sendable {
     }
 
     fileprivate func precedes(_ first: [UInt8], _ second: [UInt8]) -> Bool {
-        if space == .v2, let one = TreePath(clean: first).parent, let other = TreePath(clean: second).parent, one != other {
+        if space == .v2, let one = TreePath(clean: first).parent, let other = TreePath(clean: second).parent,
+            one != other
+        {
             return one < other
         }
         return first.compareBytes(to: second) < 0
@@ -49,7 +51,11 @@ extension [LostRange] {
         var high = count
         while low < high {
             let middle = (low + high) / 2
-            if let end = self[middle].before, !self[middle].precedes(key, end) { low = middle + 1 } else { high = middle }
+            if let end = self[middle].before, !self[middle].precedes(key, end) {
+                low = middle + 1
+            } else {
+                high = middle
+            }
         }
         return low < count && self[low].contains(key)
     }

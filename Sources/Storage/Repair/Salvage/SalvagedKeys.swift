@@ -33,12 +33,15 @@ final class SalvagedKeys {
             LostRange(space: .v3, after: $0.after?[0].bytes, before: $0.before?[0].bytes)
         }
         if !tables.isComplete("newest") { try rebuildFromRevisions() }
-        try tables.connection.forEachRow("SELECT path, action IN (5, 6, 7) FROM events WHERE path <> '' ORDER BY \"index\"") {
+        try tables.connection.forEachRow(
+            "SELECT path, action IN (5, 6, 7) FROM events WHERE path <> '' ORDER BY \"index\""
+        ) {
             (row) throws(StorageError) in try recordName(row.bytes(0), in: .v2, exists: row.integer(1) == 0)
         }
     }
 
-    /// `revisions` has the last change of every live key. A readable row is known to be the last only if no later row is lost.
+    /// `revisions` has the last change of every live key. A readable row is known to be the last only if no later row
+    /// is lost.
     private func rebuildFromRevisions() throws(StorageError) {
         let firstReliable = tables.gaps(in: "revisions").last.map { $0.before?[0].integer ?? .max } ?? .min
         try tables.connection.forEachRow(
@@ -75,11 +78,13 @@ final class SalvagedKeys {
     func set(_ state: KeyState?, at key: [UInt8], in space: KeySpace) throws(StorageError) {
         try run("DELETE FROM lost WHERE api = ? AND key = ?", space, key)
         guard let state else { return try run("DELETE FROM salvaged WHERE api = ? AND key = ?", space, key) }
-        let (version, expiry) = space == .v3 ? (state.version, state.lease) : (state.isDirectory ? 1 : 0, state.expiration)
+        let (version, expiry) =
+            space == .v3 ? (state.version, state.lease) : (state.isDirectory ? 1 : 0, state.expiration)
         try run(
             "INSERT OR REPLACE INTO salvaged VALUES (?, ?, ?, ?, ?, ?, NULL, ?)", space, key,
             [
-                .integer(state.created), .integer(state.modified), .integer(version), expiry.map { .integer($0) } ?? .null,
+                .integer(state.created), .integer(state.modified), .integer(version),
+                expiry.map { .integer($0) } ?? .null,
                 .blob(state.value),
             ])
     }
@@ -167,7 +172,8 @@ final class SalvagedKeys {
                 guard space == .v3 else { return try add(TreeNode(state), at: TreePath(clean: key), to: target) }
                 try target.add(
                     KeyValue(
-                        key: key, value: state.value, created: state.created, modified: state.modified, version: state.version,
+                        key: key, value: state.value, created: state.created, modified: state.modified,
+                        version: state.version,
                         lease: state.lease))
             }
         }
@@ -201,7 +207,8 @@ final class SalvagedKeys {
         case .single: break
         case .open: try run(insert, space, start)
         case .before(let end):
-            try run(insert + " AND key < ?3", space, keys.subtree.map { $0 + [UInt8(ascii: "/")] } ?? start, [.blob(end)])
+            try run(
+                insert + " AND key < ?3", space, keys.subtree.map { $0 + [UInt8(ascii: "/")] } ?? start, [.blob(end)])
         }
     }
 

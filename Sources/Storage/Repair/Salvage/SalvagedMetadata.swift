@@ -107,7 +107,8 @@ struct SalvagedMetadata {
                 access.v3 = V3AuthStore()
             }
             problems.append(
-                "the \(api) users and roles are lost, and \(api) AUTHENTICATION IS OFF: create them again before clients connect")
+                "the \(api) users and roles are lost, and \(api) AUTHENTICATION IS OFF: create them again before clients connect"
+            )
         }
         return problems
     }

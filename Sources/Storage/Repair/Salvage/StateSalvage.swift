@@ -13,8 +13,9 @@ import V2Store
 
 /// Saves what is readable in a corrupt state database as a backup, and determines what is lost. See docs/recovery.md.
 ///
-/// The steps are: copy the rows of all valid pages; repeat the recorded outcomes of the history, which do not depend on lost
-/// keys; compare the result with the recorded state hash; and only if it matches, apply the rest of the committed log.
+/// The steps are: copy the rows of all valid pages; repeat the recorded outcomes of the history, which do not depend on
+/// lost keys; compare the result with the recorded state hash; and only if it matches, apply the rest of the committed
+/// log.
 package final class StateSalvage {
     package struct Report: Sendable {
         package var losses = SalvageLosses()
@@ -39,7 +40,8 @@ package final class StateSalvage {
     private let keys: SalvagedKeys
     private var metadata: SalvagedMetadata
     private var report = Report()
-    /// The state that the keys have reached. Without a readable `state` row, its position and counters are lower bounds.
+    /// The state that the keys have reached. Without a readable `state` row, its position and counters are lower
+    /// bounds.
     private var mark: StateMark
     private var isMarkExact: Bool
     /// Whether the counters, leases, users and members match `StateChecksum`.
@@ -47,7 +49,8 @@ package final class StateSalvage {
 
     /// - Parameters:
     ///   - file: A state database or a backup.
-    ///   - history: The member's segments, which must have been verified: a history that breaks off would leave older values.
+    ///   - history: The member's segments, which must have been verified: a history that breaks off would leave older
+    ///     values.
     ///   - scratch: A file to create for intermediate results.
     package init(
         _ file: String, log: LogContents?, history: RecordedHistory?, verifiesPages: Bool = true, scratch: String,
@@ -61,7 +64,8 @@ package final class StateSalvage {
         progress?("collecting keys", 0, nil)
         keys = try SalvagedKeys(tables)
         let reader = try StateReader(tables.connection)
-        let isVerified = try tables.connection.integer("SELECT checksum FROM state") != nil && (try? reader.state()) != nil
+        let isVerified =
+            try tables.connection.integer("SELECT checksum FROM state") != nil && (try? reader.state()) != nil
         metadata = try SalvagedMetadata(tables, reader, isVerified: isVerified)
         isMetadataVerified = isVerified
         try tables.connection.execute("UPDATE state SET checksum = NULL")
@@ -77,9 +81,10 @@ package final class StateSalvage {
 
     /// Reads a file that has no log and no history, such as a backup.
     ///
-    /// In a file that is not sealed, a `sqlite3` shell voids the checksum of each page that it writes, even if no row changes.
-    /// Such pages are used if all tables are then complete, and either the contents match the state hash and `StateChecksum`,
-    /// or nothing else is readable. A flipped bit in a value fails that comparison, so its page stays unreadable.
+    /// In a file that is not sealed, a `sqlite3` shell voids the checksum of each page that it writes, even if no row
+    /// changes. Such pages are used if all tables are then complete, and either the contents match the state hash and
+    /// `StateChecksum`, or nothing else is readable. A flipped bit in a value fails that comparison, so its page stays
+    /// unreadable.
     package static func ofSingleFile(_ file: String, scratch: String, progress: ProgressReport?) throws(StorageError)
         -> StateSalvage
     {
@@ -110,11 +115,14 @@ package final class StateSalvage {
     private func estimateMark() throws(StorageError) {
         func newest(_ columns: (table: String, name: String)...) throws(StorageError) -> Int64 {
             let selects = columns.map { "SELECT max(\"\($0.name)\") AS number FROM \($0.table)" }
-            return try tables.connection.integer("SELECT max(number) FROM (\(selects.joined(separator: " UNION ALL ")))") ?? 0
+            return try tables.connection.integer(
+                "SELECT max(number) FROM (\(selects.joined(separator: " UNION ALL ")))") ?? 0
         }
         mark.position.revision = max(1, try newest(("revisions", "revision"), ("newest", "revision")))
         mark.position.keysIndex = UInt64(clamping: try newest(("events", "index"), ("nodes", "modified")))
-        if let row = tables.manifest, row.count > 9, let hash = StateHash(hex: String(decoding: row[9].bytes, as: UTF8.self)) {
+        if let row = tables.manifest, row.count > 9,
+            let hash = StateHash(hex: String(decoding: row[9].bytes, as: UTF8.self))
+        {
             let numbers = row[3...5].map { UInt64(clamping: $0.integer ?? 0) }
             mark.position.index = numbers[0]
             mark.term = Term(numbers[1])
@@ -130,7 +138,7 @@ package final class StateSalvage {
             if !isFound, time != 0, entry.payload.time == time {
                 position = entry.position
                 isFound = true
-             }
+            }
         }
         mark.position.index = position.index.value
         mark.term = position.term
@@ -167,13 +175,16 @@ package final class StateSalvage {
         }
         if !tables.isComplete("schema_migrations") {
             report.losses.problems.append(
-                "the file's format is unreadable, so it was read as format 1: any data that only a later format has is missing")
+                "the file's format is unreadable, so it was read as format 1: any data that only a later format has is missing"
+            )
         }
         return report
     }
 
     private var identity: Identity {
-        let ids = tables.manifest?.dropFirst().prefix(2).compactMap { MemberID(hex: String(decoding: $0.bytes, as: UTF8.self)) }
+        let ids = tables.manifest?.dropFirst().prefix(2).compactMap {
+            MemberID(hex: String(decoding: $0.bytes, as: UTF8.self))
+        }
         return log?.identity
             ?? Identity(member: ids?.first ?? .none, cluster: ClusterID(ids?.last?.value ?? 0), origin: "unknown")
     }
@@ -184,7 +195,8 @@ package final class StateSalvage {
             return ["the table state is unreadable, so the keys cannot be compared with the state hash"]
         }
         let isMixed = tables.corruptPages.isEmpty || WALFile.hasCheckpointedDroppedFrames(file)
-        guard isMixed || report.losses.ranges.isEmpty && report.losses.keys.allSatisfy({ $0.reason == .outdated }) else {
+        guard isMixed || report.losses.ranges.isEmpty && report.losses.keys.allSatisfy({ $0.reason == .outdated })
+        else {
             return []
         }
         return [
@@ -199,7 +211,8 @@ package final class StateSalvage {
     private func usableWindow() -> RetainedWindow? {
         guard let history, let window = history.windows.first(where: { $0.contains(mark.index) }) else { return nil }
         guard isMarkExact else {
-            return window.end.revision >= mark.position.revision && window.end.keysIndex >= mark.position.keysIndex ? window : nil
+            return window.end.revision >= mark.position.revision && window.end.keysIndex >= mark.position.keysIndex
+                ? window : nil
         }
         return (try? history.position(at: mark.index)) == mark.position ? window : nil
     }
@@ -218,7 +231,8 @@ package final class StateSalvage {
             }
         }
         for window in history?.windows ?? [] where window.start.index < end {
-            try visitChanges(after: window.start.index, upTo: min(end, window.end.index)) { (change) throws(StorageError) in
+            try visitChanges(after: window.start.index, upTo: min(end, window.end.index)) {
+                (change) throws(StorageError) in
                 if let state = change.after { try keys.offer(state, at: change.key, in: change.space) }
                 try keys.recordName(change.key, in: change.space, exists: change.after != nil)
             }
@@ -227,7 +241,8 @@ package final class StateSalvage {
 
     /// A key's last change in the window is its state at the window's end. All other keys are as in the state database.
     private func repeatOutcomes(in window: RetainedWindow) throws(StorageError) {
-        guard let history, let end = history.parts.last(where: { $0.end == window.end.index })?.segment.header.end else { return }
+        guard let history, let end = history.parts.last(where: { $0.end == window.end.index })?.segment.header.end
+        else { return }
         let isIntact = report.isVerified && metadata.isComplete
         if !isIntact, window.start.index == 0 {
             try keys.removeAll()
@@ -242,8 +257,13 @@ package final class StateSalvage {
             try history.visitEntries(after: start, upTo: end.index, changesOf: []) { recorded, _ in
                 guard recorded.outcome == .applied else { return true }
                 let payload = recorded.entry.payload
-                if recorded.entry.index.value > mark.index { metadata.apply(payload) } else { metadata.applyLeaseChange(payload) }
-                progress?("reading leases and users from the history", recorded.entry.index.value - start, end.index - start)
+                if recorded.entry.index.value > mark.index {
+                    metadata.apply(payload)
+                } else {
+                    metadata.applyLeaseChange(payload)
+                }
+                progress?(
+                    "reading leases and users from the history", recorded.entry.index.value - start, end.index - start)
                 return true
             }
         } catch { throw StateSalvage.historyError(error) }
@@ -300,7 +320,8 @@ package final class StateSalvage {
         for (id, seconds) in metadata.leases { target.grant(lease: id, seconds: seconds) }
         try keys.write(to: target, progress: progress)
         target.advance(toIndex: max(target.tree.index, mark.position.keysIndex))
-        target.advance(toRevision: mark.position.revision, compacted: mark.position.revision > 1 ? mark.position.revision : 0)
+        target.advance(
+            toRevision: mark.position.revision, compacted: mark.position.revision > 1 ? mark.position.revision : 0)
         try target.finish(at: position)
         return target.applied
     }
@@ -322,8 +343,8 @@ package final class StateSalvage {
         ).applied.index
     }
 
-    /// The end of the committed entries whose outcome is the same in the salvaged state, which lacks old revisions and may lack
-    /// members.
+    /// The end of the committed entries whose outcome is the same in the salvaged state, which lacks old revisions and
+    /// may lack members.
     private func lastApplicableIndex(in log: LogContents, after position: LogPosition) throws(StorageError) -> Index {
         let stored = metadata.hasAllMembers ? StoredState(applied: position, members: metadata.members) : nil
         let committed = (try? log.knownCommitIndex(stored: stored)) ?? position.index
@@ -342,7 +363,8 @@ package final class StateSalvage {
     private func markOmittedEntries() throws(StorageError) -> [String] {
         let reached = report.reached.value
         for window in history?.windows ?? [] where window.end.index > reached {
-            try visitChanges(after: max(reached, window.start.index), upTo: window.end.index) { (change) throws(StorageError) in
+            try visitChanges(after: max(reached, window.start.index), upTo: window.end.index) {
+                (change) throws(StorageError) in
                 try keys.markOutdated(KeySelection(change.space, KeyRange(change.key)))
             }
         }
@@ -367,7 +389,9 @@ package final class StateSalvage {
         guard last > reached, writes + authChanges > 0 || read < last - reached else { return [] }
         var text =
             "log entries \(reached + 1) to \(last) \(isMarkExact ? "were not" : "may not have been") applied: \(writes) writes"
-        if authChanges > 0 { text += ", and \(authChanges) changes of users, roles or authentication, which you must repeat" }
+        if authChanges > 0 {
+            text += ", and \(authChanges) changes of users, roles or authentication, which you must repeat"
+        }
         if read < last - reached {
             text += "; \(last - reached - read) of them cannot be read from the log, so any key may be outdated"
         }

@@ -28,7 +28,8 @@ package struct Finding: Equatable, Sendable, CustomStringConvertible {
         case .corrupted(let file, let location, let reason): self.init(file: file, location: location, problem: reason)
         case .rejected(let text), .diskFull(let text), .failed(let text):
             self.init(file: file, location: "the file", problem: text)
-        case .newerFormat, .locked, .removed, .sqlite: self.init(file: file, location: "the file", problem: error.description)
+        case .newerFormat, .locked, .removed, .sqlite:
+            self.init(file: file, location: "the file", problem: error.description)
         }
         if case .newerFormat(let text) = error { newerFormat = text }
     }
@@ -36,13 +37,16 @@ package struct Finding: Equatable, Sendable, CustomStringConvertible {
     package var description: String { "\(file): \(location): \(problem)" }
 }
 
-/// The full offline check of a data directory. It reads everything once and collects findings instead of stopping at the first.
+/// The full offline check of a data directory. It reads everything once and collects findings instead of stopping at
+/// the first.
 ///
-/// - Log: WAL frames, SQLite's structure, the schema, the checksum chain over every row, every payload, and the hard state.
-/// - State database: every page checksum, SQLite's structure, the schema, every node, the state hash, events and members.
+/// - Log: WAL frames, SQLite's structure, the schema, the checksum chain over every row, every payload, and the hard
+///   state.
+/// - State database: every page checksum, SQLite's structure, the schema, every node, the state hash, events and
+///   members.
 /// - History: every segment and base snapshot.
-/// - Both: positions, the identity, and applying the rest of the log. If the log was never compacted, the whole state is rebuilt
-///   from it in memory and compared.
+/// - Both: positions, the identity, and applying the rest of the log. If the log was never compacted, the whole state
+///   is rebuilt from it in memory and compared.
 package final class FullVerification {
     package private(set) var findings: [Finding] = []
     /// Observations that are not errors.
@@ -93,7 +97,8 @@ package final class FullVerification {
         let state = attempt(directory.stateDatabase) { () throws(StorageError) in try openStateDatabase() } ?? nil
         let log =
             canOpenLog
-            ? attempt(directory.log) { () throws(StorageError) in try directory.openReadOnly(directory.log, Schema.log) } : nil
+            ? attempt(directory.log) { () throws(StorageError) in try directory.openReadOnly(directory.log, Schema.log)
+            } : nil
         let isLogValid = log.map { checkLog($0) } ?? false
         if isLogValid, let log {
             attempt(directory.log) { () throws(StorageError) in
@@ -129,26 +134,31 @@ package final class FullVerification {
         report(Finding(file: file, location: location, problem: problem))
     }
 
-    /// Reports WALs that are missing after a crash, unless SQLite itself may have removed them (it removes the WAL index too). In
-    /// that case only the end marker can show whether the log is complete. Must run before the files are opened, which creates
-    /// empty WALs.
+    /// Reports WALs that are missing after a crash, unless SQLite itself may have removed them (it removes the WAL
+    /// index too). In that case only the end marker can show whether the log is complete. Must run before the files are
+    /// opened, which creates empty WALs.
     private func reportRemovedWALs() {
         guard directory.lockHolder == .unlocked, (FileOperations.size(directory.lockFile) ?? 0) > 0 else { return }
         for file in [directory.log, directory.stateDatabase] where FileOperations.exists(file) {
             let lacksMarker = file == directory.log && (try? directory.logEndMarker()) == []
-            guard FileOperations.kind(file + "-wal") == nil, FileOperations.exists(file + "-shm") || lacksMarker else { continue }
+            guard FileOperations.kind(file + "-wal") == nil, FileOperations.exists(file + "-shm") || lacksMarker else {
+                continue
+            }
             report(
                 file + "-wal", "the file",
-                "it is missing although the server did not stop cleanly, so commits may be lost; put it back if it was moved")
+                "it is missing although the server did not stop cleanly, so commits may be lost; put it back if it was moved"
+            )
         }
     }
 
-    /// Returns false if the log's WAL is corrupt. Opening the log would then rebuild the WAL index, and a server might no longer
-    /// detect the corruption.
+    /// Returns false if the log's WAL is corrupt. Opening the log would then rebuild the WAL index, and a server might
+    /// no longer detect the corruption.
     private func inspectWALs() -> Bool {
         var canOpenLog = true
         let isRunning = directory.lockHolder != .unlocked
-        if isRunning { notes.append("a server is running on this directory, so the ends of the WAL files were not checked") }
+        if isRunning {
+            notes.append("a server is running on this directory, so the ends of the WAL files were not checked")
+        }
         for file in [directory.log, directory.stateDatabase] where !isRunning {
             let wal = file + "-wal"
             guard FileOperations.kind(wal) != nil else { continue }
@@ -161,8 +171,8 @@ package final class FullVerification {
             case .torn(_, let dropped):
                 notes.append("\(wal): \(dropped) frames of an unfinished transaction at the end, which SQLite drops")
             case .corrupted(let location, let reason):
-                // The state database's WAL is not synced at each commit, so a power loss can cause this. The log has all its
-                // changes.
+                // The state database's WAL is not synced at each commit, so a power loss can cause this. The log has
+                // all its changes.
                 if file == directory.log {
                     report(wal, location, reason)
                     canOpenLog = false
@@ -191,7 +201,9 @@ package final class FullVerification {
         let difference = attempt(connection.path) { () throws(StorageError) in
             try Schema.compare(connection, catalogue, allowing: allowing)
         }
-        for name in difference?.extra ?? [] { report(connection.path, "the schema, \(name)", "no migration creates it") }
+        for name in difference?.extra ?? [] {
+            report(connection.path, "the schema, \(name)", "no migration creates it")
+        }
     }
 
     /// Returns true if the whole log is readable and valid.
@@ -210,7 +222,8 @@ package final class FullVerification {
             commit = log.hardState.commit
             for finding in chain.findings { report(finding) }
             let compacted = log.compactionPoint.position.index
-            let staleRows = try connection.integer("SELECT count(*) FROM log WHERE \"index\" <= \(compacted.value)") ?? 0
+            let staleRows =
+                try connection.integer("SELECT count(*) FROM log WHERE \"index\" <= \(compacted.value)") ?? 0
             if staleRows > 0 {
                 report(file, "table log", "\(staleRows) entries remain at or before the compaction point \(compacted)")
             }
@@ -230,7 +243,9 @@ package final class FullVerification {
         try log.visit(from: log.compactionPoint) { (entry: LogEntry, checksum: UInt32) throws(StorageError) in
             chain.tail = ChainLink(position: entry.position, checksum: checksum)
             chain.entries += 1
-            if let problem = FullVerification.problem(entry.payload), chain.findings.count < FullVerification.maxFindings {
+            if let problem = FullVerification.problem(entry.payload),
+                chain.findings.count < FullVerification.maxFindings
+            {
                 chain.findings.append(
                     Finding(file: directory.log, location: "table log, index \(entry.index)", problem: problem))
             }
@@ -276,7 +291,8 @@ package final class FullVerification {
         return true
     }
 
-    private func checkNodes(_ reader: StateReader, _ state: StateMetadata, _ leftovers: Leftovers) throws(StorageError) {
+    private func checkNodes(_ reader: StateReader, _ state: StateMetadata, _ leftovers: Leftovers) throws(StorageError)
+    {
         let file = directory.stateDatabase
         // Before the summary, which fails at the first missing value and cannot tell how many there are.
         if let problem = try reader.findMVCCProblem(state, tolerating: leftovers) {
@@ -303,14 +319,18 @@ package final class FullVerification {
             return problems.count < FullVerification.maxFindings
         }
         for problem in problems { report(problem) }
-        if let problem = try ValueLog.findProblem(reader, tolerating: leftovers) { report(file, "table change_values", problem) }
+        if let problem = try ValueLog.findProblem(reader, tolerating: leftovers) {
+            report(file, "table change_values", problem)
+        }
     }
 
     /// The reason why no store at the v2 index `index` can hold this node; nil if there is none.
     static func problem(_ path: TreePath, _ node: TreeNode, index: UInt64) -> String? {
         if path.isRoot || !path.isClean || path.name.contains(UInt8(ascii: "/")) { return "its path is not clean" }
         if node.isDirectory, !node.value.isEmpty { return "a directory with a value" }
-        if node.created > node.modified { return "modified index \(node.modified) is below created index \(node.created)" }
+        if node.created > node.modified {
+            return "modified index \(node.modified) is below created index \(node.created)"
+        }
         if node.modified > index { return "modified index \(node.modified) is above the v2 index \(index)" }
         return nil
     }
@@ -328,7 +348,9 @@ package final class FullVerification {
     /// Checks the log and the state database against each other. A missing state database is rebuilt from the log.
     private func checkConsistency(_ logConnection: Connection, _ stateConnection: Connection?) throws(StorageError) {
         let reader = try DirectoryReader(directory, stateConnection: stateConnection, logConnection: logConnection)
-        if !reader.hasStateDatabase { notes.append("\(directory.stateDatabase) is missing; a server rebuilds it from the log") }
+        if !reader.hasStateDatabase {
+            notes.append("\(directory.stateDatabase) is missing; a server rebuilds it from the log")
+        }
         let stored = reader.hasStateDatabase ? try StoredState(reader.stateReader) : nil
         let freshness = Freshness(of: directory, log: .success(reader.log), stored: stored, isResponsive: isResponsive)
         reader.advanceCommitIndex(to: freshness.committed)
@@ -359,7 +381,8 @@ package final class FullVerification {
         try LogReplay.run(reader.log, applier, into: store, upTo: state.applied.index, progress: progress)
         guard store.state == state else {
             return report(
-                directory.stateDatabase, "table state", "replaying the log gives \(store.state), but the stored state is \(state)"
+                directory.stateDatabase, "table state",
+                "replaying the log gives \(store.state), but the stored state is \(state)"
             )
         }
         guard try model.members() == reader.stateReader.members() else {
@@ -371,7 +394,8 @@ package final class FullVerification {
             return
         }
         guard let replayed = try model.oldestEvent() else {
-            return report(directory.stateDatabase, "table events", "events are stored, but replaying the log retains none")
+            return report(
+                directory.stateDatabase, "table events", "events are stored, but replaying the log retains none")
         }
         let oldest = max(stored, replayed)
         var expected: [UInt64: Event] = [:]
@@ -385,20 +409,24 @@ package final class FullVerification {
             return mismatchIndex == nil
         }
         if let mismatchIndex {
-            return report(directory.stateDatabase, "table events, index \(mismatchIndex)", "the event differs from the log")
+            return report(
+                directory.stateDatabase, "table events, index \(mismatchIndex)", "the event differs from the log")
         }
         isVerifiedByReplay = true
     }
 
     /// Verifies the pages of each segment, the keys of each base snapshot, and that the files form one history.
     private func checkHistory(cluster: ClusterID?) {
-        let opened = attempt(directory.history) { () throws(StorageError) in try HistoryDirectory(of: directory, cluster: cluster)
+        let opened = attempt(directory.history) { () throws(StorageError) in
+            try HistoryDirectory(of: directory, cluster: cluster)
         }
         guard let history = opened else { return }
         for file in history.unreadable { report(Finding(file.error, file: directory.history + "/" + file.file.name)) }
         let isRunning = directory.lockHolder != .unlocked
         func check(_ path: String, _ body: () throws(StorageError) -> Void) {
-            progress?("checking the history files", UInt64(historyFiles), UInt64(history.segments.count + history.bases.count))
+            progress?(
+                "checking the history files", UInt64(historyFiles), UInt64(history.segments.count + history.bases.count)
+            )
             historyFiles += 1
             do { try body() } catch {
                 // A server removes old files at any time.
@@ -407,10 +435,13 @@ package final class FullVerification {
         }
         // A long read of an open segment would block its writer, and so cause a gap.
         for item in history.segments where !isRunning || !item.header.file.isOpen {
-            check(directory.history + "/" + item.header.file.name) { () throws(StorageError) in try item.open().verify() }
+            check(directory.history + "/" + item.header.file.name) { () throws(StorageError) in try item.open().verify()
+            }
         }
         for base in history.bases { check(base.path) { () throws(StorageError) in try base.verify() } }
-        for gap in history.gaps { notes.append("the history lacks the entries \(gap.start.index + 1) to \(gap.end.index)") }
+        for gap in history.gaps {
+            notes.append("the history lacks the entries \(gap.start.index + 1) to \(gap.end.index)")
+        }
     }
 }
 
@@ -420,6 +451,8 @@ extension TreePath {
         if bytes.isEmpty { return true }
         let segments = bytes.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false)
         return segments.first?.isEmpty == true
-            && segments.dropFirst().allSatisfy { !$0.isEmpty && !$0.elementsEqual(".".utf8) && !$0.elementsEqual("..".utf8) }
+            && segments.dropFirst().allSatisfy {
+                !$0.isEmpty && !$0.elementsEqual(".".utf8) && !$0.elementsEqual("..".utf8)
+            }
     }
 }

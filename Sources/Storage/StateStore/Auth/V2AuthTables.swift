@@ -1,8 +1,8 @@
 import Auth
 import SQLite
 
-/// Stores the v2 users, roles and auth switch in the state database. The data is small, so it is read once and rewritten in full
-/// on each change.
+/// Stores the v2 users, roles and auth switch in the state database. The data is small, so it is read once and
+/// rewritten in full on each change.
 enum V2AuthTables {
     static func write(_ access: V2AuthStore, into connection: Connection) throws(StorageError) {
         for table in ["v2_auth", "v2_users", "v2_user_roles", "v2_roles", "v2_role_permissions"] {
@@ -40,9 +40,14 @@ enum V2AuthTables {
             return User(name: name, password: row.bytes(1), roles: row.integer(2) == 0 ? nil : granted[name] ?? [])
         }
         var patterns: [AuthName: Permissions] = [:]
-        try connection.forEachRow("SELECT role, type, pattern FROM v2_role_permissions ORDER BY role, type, position") { row in
+        try connection.forEachRow("SELECT role, type, pattern FROM v2_role_permissions ORDER BY role, type, position") {
+            row in
             var permissions = patterns[row.bytes(0)] ?? Permissions(read: [], write: [])
-            if row.text(1) == "read" { permissions.read?.append(row.bytes(2)) } else { permissions.write?.append(row.bytes(2)) }
+            if row.text(1) == "read" {
+                permissions.read?.append(row.bytes(2))
+            } else {
+                permissions.write?.append(row.bytes(2))
+            }
             patterns[row.bytes(0)] = permissions
         }
         let roles = try connection.prepare("SELECT name, has_read, has_write FROM v2_roles").mapRows { row in

@@ -55,7 +55,8 @@ enum V3AuthTables {
             return V3User(name: name, password: row.optionalBytes(1), roles: granted[name] ?? [])
         }
         var grants: [AuthName: [RangePermission]] = [:]
-        try connection.forEachRow("SELECT role, type, key, range_end FROM v3_role_permissions ORDER BY role, position") {
+        try connection.forEachRow("SELECT role, type, key, range_end FROM v3_role_permissions ORDER BY role, position")
+        {
             row in
             // Any other value is corruption, which the state checksum detects.
             let permissionType = permissionNames.first { $0.1 == row.text(1) }?.0 ?? .read

@@ -1,12 +1,14 @@
 import StorageFiles
 
-/// The findings of a `StateCheck` that cannot change an answer: pages and rows that nothing refers to. They stop no member.
+/// The findings of a `StateCheck` that cannot change an answer: pages and rows that nothing refers to. They stop no
+/// member.
 package final class Leftovers {
     /// Describes the pages that are neither in use nor on the freelist.
     package var pages: String?
     package var rows: [String] = []
 
-    package static let remedy = "stop the member, and replace its directory with the result of: etcliteutl compact DIR --into NEW"
+    package static let remedy =
+        "stop the member, and replace its directory with the result of: etcliteutl compact DIR --into NEW"
 
     package init() {}
 
@@ -15,10 +17,12 @@ package final class Leftovers {
     /// For an operator; nil if there are none.
     package var text: String? {
         let findings = ([pages].compactMap { $0 } + rows).joined(separator: "; ")
-        return isEmpty ? nil : "tree.db has unused data that cannot be erased (\(findings)). Its keys are sound; \(Self.remedy)"
+        return isEmpty
+            ? nil : "tree.db has unused data that cannot be erased (\(findings)). Its keys are sound; \(Self.remedy)"
     }
 
-    /// Brings `MarkerFile.lostPages` up to date. A failure is no reason to stop a member, and the next check tries again.
+    /// Brings `MarkerFile.lostPages` up to date. A failure is no reason to stop a member, and the next check tries
+    /// again.
     package func record(for database: String) {
         guard let directory = Self.directory(of: database) else { return }
         if pages == nil {
@@ -28,8 +32,11 @@ package final class Leftovers {
         }
     }
 
-    /// Whether the last check of this file has found such pages. Whatever moves or cleans pages would take them for corruption.
-    package static func hasPages(_ database: String) -> Bool { directory(of: database).map(MarkerFile.lostPages.exists) ?? false }
+    /// Whether the last check of this file has found such pages. Whatever moves or cleans pages would take them for
+    /// corruption.
+    package static func hasPages(_ database: String) -> Bool {
+        directory(of: database).map(MarkerFile.lostPages.exists) ?? false
+    }
 
     private static func directory(of database: String) -> DataDirectory? {
         guard database.hasSuffix("/member/tree.db") else { return nil }

@@ -3,11 +3,11 @@ import SQLite
 import StorageFiles
 import V2Store
 
-/// Decides whether a copy of the state is sound: its pages have their checksums, its keys add up to its state hash, and its
-/// tables agree with each other.
+/// Decides whether a copy of the state is sound: its pages have their checksums, its keys add up to its state hash, and
+/// its tables agree with each other.
 ///
-/// Page checksums alone cannot tell, because a write that the disk has lost leaves an earlier page whose checksum is valid. The
-/// state hash is kept incrementally, so a mismatch remains when the affected keys are changed later.
+/// Page checksums alone cannot tell, because a write that the disk has lost leaves an earlier page whose checksum is
+/// valid. The state hash is kept incrementally, so a mismatch remains when the affected keys are changed later.
 ///
 /// A caller that passes `Leftovers` gets the harmless findings there. For any other they are errors too.
 package enum StateCheck {
@@ -15,7 +15,9 @@ package enum StateCheck {
     ///
     /// - Throws: `corrupted` if the state is not sound.
     @discardableResult
-    package static func run(_ path: String, tolerating leftovers: Leftovers? = nil, isCancelled: @escaping () -> Bool = { false })
+    package static func run(
+        _ path: String, tolerating leftovers: Leftovers? = nil, isCancelled: @escaping () -> Bool = { false }
+    )
         throws(StorageError) -> StateMetadata
     {
         // A new connection has no cached pages.
@@ -27,7 +29,8 @@ package enum StateCheck {
 
     /// Checks a member's own file before the member starts on it.
     @discardableResult
-    package static func run(in directory: DataDirectory, isCancelled: @escaping () -> Bool = { false }) throws(StorageError)
+    package static func run(in directory: DataDirectory, isCancelled: @escaping () -> Bool = { false })
+        throws(StorageError)
         -> StateMetadata
     {
         let leftovers = Leftovers()
@@ -37,10 +40,14 @@ package enum StateCheck {
     }
 
     /// Checks a frozen state, which does not hold back checkpoints.
-    package static func run(_ frozen: FrozenState, _ cancellation: CancellationToken, tolerating leftovers: Leftovers? = nil)
+    package static func run(
+        _ frozen: FrozenState, _ cancellation: CancellationToken, tolerating leftovers: Leftovers? = nil
+    )
         throws(StorageError)
     {
-        try frozen.withReader(cancellation) { (reader) throws(StorageError) in _ = try run(reader, tolerating: leftovers) }
+        try frozen.withReader(cancellation) { (reader) throws(StorageError) in
+            _ = try run(reader, tolerating: leftovers)
+        }
     }
 
     package static func run(_ reader: StateReader, tolerating leftovers: Leftovers? = nil) throws(StorageError) -> (
@@ -59,7 +66,9 @@ package enum StateCheck {
     }
 
     /// The cheap part of the check. It takes long v3 values by their stored checksums.
-    package static func requireHash(_ reader: StateReader) throws(StorageError) -> (state: StateMetadata, summary: StateSummary) {
+    package static func requireHash(_ reader: StateReader) throws(StorageError) -> (
+        state: StateMetadata, summary: StateSummary
+    ) {
         let state = try reader.state()
         let summary = try StateSummary(reader, readsLongValues: false)
         try summary.require(state, file: reader.connection.path)
@@ -71,8 +80,11 @@ package enum StateCheck {
 private let maxCounter = Int64.max / 4 * 3
 
 extension StateReader {
-    /// Describes the first inconsistency among the MVCC tables; nil if there is none. The state hash covers the latest states.
-    package func findMVCCProblem(_ state: StateMetadata, tolerating leftovers: Leftovers? = nil) throws(StorageError) -> String? {
+    /// Describes the first inconsistency among the MVCC tables; nil if there is none. The state hash covers the latest
+    /// states.
+    package func findMVCCProblem(_ state: StateMetadata, tolerating leftovers: Leftovers? = nil) throws(StorageError)
+        -> String?
+    {
         let row = try integers(
             """
             SELECT (SELECT count(*) FROM newest), (SELECT count(*) FROM deleted),
@@ -83,7 +95,9 @@ extension StateReader {
         guard row.count == 5 else { return "the consistency query returned no result" }
         let counters = state.revisions
         let scan = try RevisionScan(connection, compacted: counters.compacted)
-        if let invalid = [counters.current, counters.compacted, counters.change].first(where: { $0 < 0 || $0 > maxCounter }) {
+        if let invalid = [counters.current, counters.compacted, counters.change].first(where: {
+            $0 < 0 || $0 > maxCounter
+        }) {
             return "the counter \(invalid) is out of range"
         }
         if scan.last.revision > counters.current || scan.last.change > counters.change {
@@ -92,10 +106,12 @@ extension StateReader {
         }
         var unlinked = Int64(scan.unlinked.count)
         if let leftovers, unlinked > 0, !scan.hasPurgedTooFar {
-            leftovers.rows.append("\(exchange(&unlinked, with: 0)) changes are back although a compaction has removed them")
+            leftovers.rows.append(
+                "\(exchange(&unlinked, with: 0)) changes are back although a compaction has removed them")
         }
         // Leftovers could also be the only sign of a lost link or subtree.
-        let withoutPrevious = leftovers?.isEmpty == false ? try countChangesWithoutPrevious(after: counters.compacted) : 0
+        let withoutPrevious =
+            leftovers?.isEmpty == false ? try countChangesWithoutPrevious(after: counters.compacted) : 0
         let problems: [(count: Int64, text: String)] = [
             (row[0] - scan.live, "keys in newest do not match their change in revisions"),
             (scan.wrongValues, "long values differ from those that state_hash covers"),
@@ -120,13 +136,15 @@ extension StateReader {
     }
 }
 
-/// Counts from one pass over table `revisions`. That table has the values and may not fit in memory, so it is read in row order.
+/// Counts from one pass over table `revisions`. That table has the values and may not fit in memory, so it is read in
+/// row order.
 private struct RevisionScan {
     /// The rows that equal their key's row in `newest`, and the deletions that `deleted` refers to.
     private(set) var live: Int64 = 0
     private(set) var deleted: Int64 = 0
     private(set) var wrongValues: Int64 = 0
-    /// The rows that compaction has not passed, and that are newer than anything that `newest` and `deleted` know of their key.
+    /// The rows that compaction has not passed, and that are newer than anything that `newest` and `deleted` know of
+    /// their key.
     private(set) var orphans: Int64 = 0
     /// The superseded rows that compaction has passed. Only a link from a row that it has not reached explains them.
     private(set) var unlinked: Set<Int64> = []
@@ -169,7 +187,9 @@ private struct RevisionScan {
                 unlinked.insert(change)
             }
             invalidLinks += rows.integer(5)
-            if !rows.isNull(7), StateHash.sum(of: rows.bytes(7)) != UInt64(bitPattern: rows.integer(6)) { wrongValues += 1 }
+            if !rows.isNull(7), StateHash.sum(of: rows.bytes(7)) != UInt64(bitPattern: rows.integer(6)) {
+                wrongValues += 1
+            }
             if revision < last.revision { unordered += 1 }
             if last.revision > compacted { missing &+= change &- last.change &- 1 }
             last = (change, revision)
@@ -192,7 +212,9 @@ package struct StateSummary {
     /// - Parameters:
     ///   - readsLongValues: False takes the stored checksums of long v3 values, which saves a random read for each.
     ///   - progress: Is called periodically with the number of nodes and keys read so far.
-    package init(_ reader: StateReader, readsLongValues: Bool = true, progress: ((Int) -> Void)? = nil) throws(StorageError) {
+    package init(_ reader: StateReader, readsLongValues: Bool = true, progress: ((Int) -> Void)? = nil)
+        throws(StorageError)
+    {
         var lastParent: TreePath?
         try reader.visitAllNodes { (path: TreePath, node: TreeNode) throws(StorageError) in
             nodes += 1

@@ -2,8 +2,9 @@ import Glibc
 import SQLite
 import StorageFiles
 
-/// Reads the pages of a database with a pointer map, verifies their checksums, and zeroes the space that is not in use, where
-/// SQLite leaves deleted rows. Only fragments of up to three bytes between cells remain. Each page gets a valid checksum.
+/// Reads the pages of a database with a pointer map, verifies their checksums, and zeroes the space that is not in use,
+/// where SQLite leaves deleted rows. Only fragments of up to three bytes between cells remain. Each page gets a valid
+/// checksum.
 ///
 /// Section numbers refer to sqlite.org/fileformat2.html.
 package final class CleanPages {
@@ -68,14 +69,17 @@ package final class CleanPages {
     }
 
     private func unusedRanges(of page: [UInt8], _ number: Int) throws(StorageError) -> [Range<Int>] {
-        // The lock-byte page (1.4) and the leaves of the freelist may never have been written, and then have no checksum.
+        // The lock-byte page (1.4) and the leaves of the freelist may never have been written, and then have no
+        // checksum.
         if number == layout.lockPage { return [0..<usableBytes] }
         if number > 1, number == layout.mapPage(of: number) {
             try verify(page, number)
             return []
         }
         let kind = number == 1 ? .root : try entry(of: number).kind
-        guard (kind == .free) == isFree(number) else { throw corruption(number, "the freelist and the pointer map disagree") }
+        guard (kind == .free) == isFree(number) else {
+            throw corruption(number, "the freelist and the pointer map disagree")
+        }
         if kind == .free, !freelistTrunks.contains(number) { return [0..<usableBytes] }
         try verify(page, number)
         switch kind {
@@ -86,7 +90,8 @@ package final class CleanPages {
             return [end..<usableBytes]
         case .root, .child: return try unusedRanges(ofBTree: page, number)
         case .firstOverflow, .laterOverflow:
-            return page.number(at: 0, bytes: 4) != 0 ? [] : [4 + (try payloadBytes(onLastOverflow: number))..<usableBytes]
+            return page.number(at: 0, bytes: 4) != 0
+                ? [] : [4 + (try payloadBytes(onLastOverflow: number))..<usableBytes]
         }
     }
 
@@ -105,7 +110,8 @@ package final class CleanPages {
         let content = page.number(at: start + 5, bytes: 2)
         let pointers = start + type.headerBytes
         let header = Header(
-            type: type, firstFreeblock: page.number(at: start + 1, bytes: 2), contentStart: content == 0 ? 65536 : content,
+            type: type, firstFreeblock: page.number(at: start + 1, bytes: 2),
+            contentStart: content == 0 ? 65536 : content,
             cellPointers: pointers..<pointers + 2 * page.number(at: start + 3, bytes: 2))
         guard header.cellPointers.upperBound <= header.contentStart, header.contentStart <= usableBytes else {
             throw corruption(number, "its header is invalid")
@@ -120,7 +126,9 @@ package final class CleanPages {
         var end = header.contentStart
         while block != 0 {
             let size = page.number(at: block + 2, bytes: 2)
-            guard block >= end, size >= 4, block + size <= usableBytes else { throw corruption(number, "a freeblock is invalid") }
+            guard block >= end, size >= 4, block + size <= usableBytes else {
+                throw corruption(number, "a freeblock is invalid")
+            }
             end = block + size
             ranges.append(block + 4..<end)
             block = page.number(at: block, bytes: 2)
@@ -193,14 +201,18 @@ package final class CleanPages {
     }
 
     private func verifiedPage(_ number: Int) throws(StorageError) -> [UInt8] {
-        guard number >= 1, number <= pageCount else { throw corruption(number, "a page refers to it, but it does not exist") }
+        guard number >= 1, number <= pageCount else {
+            throw corruption(number, "a page refers to it, but it does not exist")
+        }
         let page = try readStored(number..<number + 1)
         try verify(page, number)
         return page
     }
 
     private func verify(_ page: [UInt8], _ number: Int) throws(StorageError) {
-        guard PageChecksum.isValid(page, number: UInt32(number)) else { throw corruption(number, "its checksum is wrong") }
+        guard PageChecksum.isValid(page, number: UInt32(number)) else {
+            throw corruption(number, "its checksum is wrong")
+        }
     }
 
     private func corruption(_ number: Int, _ reason: String) -> StorageError {

@@ -4,8 +4,8 @@ import SQLite
 import StorageFiles
 import Synchronization
 
-/// The main file of the state database as it was after one complete checkpoint, when it held one complete state. It can be read
-/// while commits and checkpoints go on. See docs/architecture/storage.md#streaming-a-copy.
+/// The main file of the state database as it was after one complete checkpoint, when it held one complete state. It can
+/// be read while commits and checkpoints go on. See docs/architecture/storage.md#streaming-a-copy.
 ///
 /// It ends with the last reference, or earlier when the writer calls `thaw`.
 package final class FrozenState: Sendable {
@@ -15,15 +15,16 @@ package final class FrozenState: Sendable {
     fileprivate init(_ path: String, _ file: FrozenFile) {
         self.path = path
         self.file = file
-     }
+    }
 
     /// Opens the frozen database. Changes stay in memory.
     package func connect() throws(StorageError) -> Connection {
         try Connection(path, as: .overlay, showing: file)
     }
 
-    /// Runs `body`, which reads the file, and throws unless the file was frozen until `body` ended. Whatever `body` has found in
-    /// a thawed file is discarded, corruption included. The writer therefore never waits for a transfer to end.
+    /// Runs `body`, which reads the file, and throws unless the file was frozen until `body` ended. Whatever `body` has
+    /// found in a thawed file is discarded, corruption included. The writer therefore never waits for a transfer to
+    /// end.
     package func reading<Value>(_ body: () throws(StorageError) -> Value) throws(StorageError) -> Value {
         try requireFrozen()
         let result = Result<Value, StorageError>(catching: body)
@@ -50,14 +51,16 @@ package final class FrozenState: Sendable {
     /// Also counts as a use of the file.
     package func requireFrozen() throws(StorageError) {
         file.isUsed.store(true, ordering: .relaxed)
-        if let reason = file.thawReason.withLock({ $0 }) { throw .rejected("the transfer was aborted, because \(reason)") }
+        if let reason = file.thawReason.withLock({ $0 }) {
+            throw .rejected("the transfer was aborted, because \(reason)")
+        }
     }
 }
 
 /// The part of a frozen state that the writer and the reader share: a copy-on-write image of the main file.
 ///
-/// The writer saves a page before it overwrites it, and the reader looks for a saved page after it has read the file. A page that
-/// the reader does not find there was therefore unchanged throughout its read, unless the file was thawed.
+/// The writer saves a page before it overwrites it, and the reader looks for a saved page after it has read the file. A
+/// page that the reader does not find there was therefore unchanged throughout its read, unless the file was thawed.
 private final class FrozenFile: EarlierFile, Sendable {
     let size: Int
     let saved: SavedPages
@@ -82,7 +85,9 @@ private final class FrozenFile: EarlierFile, Sendable {
     func save(before overwrite: PendingOverwrite) throws(StorageError) {
         for start in pages(in: overwrite.range) where !saved.contains(UInt32(start / pageBytes)) {
             var page = [UInt8](repeating: 0, count: pageBytes)
-            guard overwrite.read(into: &page, at: start) else { throw .failed("cannot read page \(start / pageBytes + 1)") }
+            guard overwrite.read(into: &page, at: start) else {
+                throw .failed("cannot read page \(start / pageBytes + 1)")
+            }
             try saved.add(page, number: UInt32(start / pageBytes))
         }
     }
@@ -94,7 +99,8 @@ private final class FrozenFile: EarlierFile, Sendable {
         }
         return pages(in: offset..<offset + bytes.count).allSatisfy { start in
             let part = max(start, offset)..<min(start + pageBytes, offset + bytes.count)
-            let target = UnsafeMutableRawBufferPointer(rebasing: bytes[part.lowerBound - offset..<part.upperBound - offset])
+            let target = UnsafeMutableRawBufferPointer(
+                rebasing: bytes[part.lowerBound - offset..<part.upperBound - offset])
             return saved.read(UInt32(start / pageBytes), into: target, from: part.lowerBound - start)
         }
     }
@@ -132,7 +138,9 @@ final class FrozenStates {
     /// - Precondition: The last checkpoint of `connection` was complete.
     fileprivate func add(_ connection: Connection, savingIn directory: String) throws(StorageError) -> FrozenState? {
         let pageBytes = try connection.pageBytes()
-        guard let size = FileOperations.size(connection.path), connection.observeOverwrites({ [self] in save(before: $0) }) else {
+        guard let size = FileOperations.size(connection.path),
+            connection.observeOverwrites({ [self] in save(before: $0) })
+        else {
             return nil
         }
         let state = FrozenState(connection.path, FrozenFile(size: size, pageBytes: pageBytes, directory: directory))
@@ -192,8 +200,8 @@ extension StateWriter {
     /// Checkpoints, and freezes the main file at the last commit.
     ///
     /// - Parameter directory: Receives the pages that later checkpoints overwrite.
-    /// - Returns: Nil if a reader or a full disk prevents the checkpoint, or if the file lacks the page checksums or the
-    ///   pointer map on which `StateStream` relies.
+    /// - Returns: Nil if a reader or a full disk prevents the checkpoint, or if the file lacks the page checksums or
+    ///   the pointer map on which `StateStream` relies.
     package func freeze(savingIn directory: String) throws(StorageError) -> FrozenState? {
         let hasPointerMap = try connection.integer("PRAGMA auto_vacuum") != 0
         guard hasPointerMap, connection.hasPageChecksums else { return nil }
@@ -205,7 +213,8 @@ extension StateWriter {
     /// Ends all frozen states. The transfers that read them fail with `reason`.
     package func thaw(because reason: String) { frozen.thaw(because: reason) }
 
-    /// Ends the frozen states that are no longer read, or whose saved pages take too much space. Call it at least once a second.
+    /// Ends the frozen states that are no longer read, or whose saved pages take too much space. Call it at least once
+    /// a second.
     package func limitFreeze(at now: MonotonicTime) {
         frozen.enforceIdleLimit(at: now)
         frozen.enforceSpaceLimit()
@@ -255,7 +264,8 @@ final class SavedPages: Sendable {
         state.withLock { $0.slots[number] = slot }
     }
 
-    /// Fills `part` with the bytes of a page from `offset` on, if that page was added. Returns false after a read error.
+    /// Fills `part` with the bytes of a page from `offset` on, if that page was added. Returns false after a read
+    /// error.
     func read(_ number: UInt32, into part: UnsafeMutableRawBufferPointer, from offset: Int) -> Bool {
         // The lock keeps the descriptor open.
         state.withLock { state in

@@ -21,7 +21,8 @@ extension BufferedMVCCTable {
         var pieceLimit = RangeLimit.none
         var cursor: RevisionCursor?
 
-        /// The request as an open transaction with this compaction revision can serve it; nil if its first rows may be gone.
+        /// The request as an open transaction with this compaction revision can serve it; nil if its first rows may be
+        /// gone.
         func limited(by storedCompaction: Int64, _ isRetained: (Int64) -> Bool) -> RevisionRequest? {
             var request = self
             if storedCompaction > compacted, !isRetained(compacted) { request.compacted = storedCompaction }
@@ -83,7 +84,9 @@ extension BufferedMVCCTable {
                     rest = RevisionCursor(revision: revision, change: change, deletionEnd: end, key: key)
                 } else {
                     events.removeSubrange(revisionStart.events...)
-                    if revisionStart.scanned == 0 { rest = RevisionCursor(revision: revision, change: revisionStart.change) }
+                    if revisionStart.scanned == 0 {
+                        rest = RevisionCursor(revision: revision, change: revisionStart.change)
+                    }
                 }
                 return false
             }
@@ -91,7 +94,8 @@ extension BufferedMVCCTable {
             return true
         }
 
-        /// The key from which a deletion's change has not been read. Earlier pieces may have read it from its tombstone.
+        /// The key from which a deletion's change has not been read. Earlier pieces may have read it from its
+        /// tombstone.
         func firstUnreadKey(at change: Int64) -> [UInt8] {
             request.cursor.flatMap { change < $0.deletionEnd ? $0.key : nil } ?? []
         }
@@ -130,17 +134,23 @@ extension BufferedMVCCTable {
         }
     }
 
-    /// - Returns: The events, and the revision to resume from. With a cursor in the request, the events are one piece of its
-    ///   revision. Otherwise they are whole revisions, and there are none if `rest` is set.
-    func changes(_ request: RevisionRequest, isRetained: (Int64) -> Bool = { _ in false }) throws(StorageError) -> RevisionChunk {
+    /// - Returns: The events, and the revision to resume from. With a cursor in the request, the events are one piece
+    ///   of its revision. Otherwise they are whole revisions, and there are none if `rest` is set.
+    func changes(_ request: RevisionRequest, isRetained: (Int64) -> Bool = { _ in false }) throws(StorageError)
+        -> RevisionChunk
+    {
         guard request.first <= request.last else { return ([], request.first, nil) }
         return try reader.withSnapshot { () throws(StorageError) in
             let stored = try rows.counters()
-            guard let request = request.limited(by: stored.compacted, isRetained) else { return ([], request.first, nil) }
+            guard let request = request.limited(by: stored.compacted, isRetained) else {
+                return ([], request.first, nil)
+            }
             var scan = RevisionCollector(request)
-            let first = if let cursor = request.cursor { cursor.change } else { try lastChange(upTo: request.first - 1) + 1 }
+            let first =
+                if let cursor = request.cursor { cursor.change } else { try lastChange(upTo: request.first - 1) + 1 }
             // The states that a flushed tombstone has deleted may be compacted, so its own rows are read.
-            let buffers = try unflushedTombstones().count < tombstones.count ? [active] : [frozen, active].compactMap { $0 }
+            let buffers =
+                try unflushedTombstones().count < tombstones.count ? [active] : [frozen, active].compactMap { $0 }
             if first < buffers[0].first {
                 try scan.read(rows, from: first, upTo: buffers[0].first - 1)
             }
@@ -164,7 +174,8 @@ extension BufferedMVCCTable {
         guard scan.admits(change.revision, change: number), scan.matches(change.key.bytes) else { return }
         let wantsPrevious = scan.wantsPrevious(revision: change.revision, version: change.version)
         scan.append(
-            change.state, version: change.version, previous: wantsPrevious ? try replacedState(change.previous, change.key) : nil)
+            change.state, version: change.version,
+            previous: wantsPrevious ? try replacedState(change.previous, change.key) : nil)
     }
 
     /// Derives the events of a tombstone that is not flushed from the state before it, for the watched keys only.
@@ -172,7 +183,9 @@ extension BufferedMVCCTable {
         let revision = tombstone.deletion.revision
         let watched = scan.ranges.compactMap(tombstone.deletion.range.intersection)
         let unread = KeyRange(scan.firstUnreadKey(at: tombstone.first), .open)
-        guard let one = watched.first, let range = watched.reduce(one, { $0.spanning($1) }).intersection(unread) else { return }
+        guard let one = watched.first, let range = watched.reduce(one, { $0.spanning($1) }).intersection(unread) else {
+            return
+        }
         let wantsPrevious = scan.wantsPrevious(revision: revision, version: 0)
         // Many other keys may lie between those of a lease, and their values are not needed.
         let point = ReadPoint(change: tombstone.first - 1)
@@ -180,10 +193,16 @@ extension BufferedMVCCTable {
         _ = try withView { (view) throws(StorageError) in
             try view.merge(range, at: point, withValues: scansValues) { (row) throws(StorageError) in
                 let state = KeyValue(copying: row)
-                guard scan.admits(revision, change: tombstone.first, at: (tombstone.end, state.key)) else { return false }
-                guard tombstone.target.covers(state.key, lease: state.lease), scan.matches(state.key) else { return true }
+                guard scan.admits(revision, change: tombstone.first, at: (tombstone.end, state.key)) else {
+                    return false
+                }
+                guard tombstone.target.covers(state.key, lease: state.lease), scan.matches(state.key) else {
+                    return true
+                }
                 var previous = scansValues ? state : nil
-                if wantsPrevious, !scansValues { previous = try view.state(of: KeyBytes(state.key), at: point, withValue: true) }
+                if wantsPrevious, !scansValues {
+                    previous = try view.state(of: KeyBytes(state.key), at: point, withValue: true)
+                }
                 scan.append(KeyValue(key: state.key, modified: revision), version: 0, previous: previous)
                 return true
             }

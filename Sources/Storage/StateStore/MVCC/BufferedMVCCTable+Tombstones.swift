@@ -5,13 +5,15 @@ import StorageFiles
 
 /// Large deletions, and the keys of leases.
 ///
-/// Three rules make a `RangeTombstone` visible. Cached keys are marked as deleted when it is added. A stored row is deleted if a
-/// later tombstone covers it. Scans and counts leave out what the tombstones that the database lacks cover.
+/// Three rules make a `RangeTombstone` visible. Cached keys are marked as deleted when it is added. A stored row is
+/// deleted if a later tombstone covers it. Scans and counts leave out what the tombstones that the database lacks
+/// cover.
 extension BufferedMVCCTable {
     /// Whether the hash still includes keys that a tombstone has deleted.
     var hasTombstones: Bool { !tombstones.isEmpty }
 
-    /// The tombstones that the database does not reflect. The frozen buffer may be committed before this thread is notified.
+    /// The tombstones that the database does not reflect. The frozen buffer may be committed before this thread is
+    /// notified.
     ///
     /// - Precondition: A read transaction is open, and the result is used only within it.
     func unflushedTombstones() throws(StorageError) -> [RangeTombstone] {
@@ -20,7 +22,8 @@ extension BufferedMVCCTable {
         return tombstones.filter { $0.first > stored }
     }
 
-    package func deleteIfLarge(_ target: LargeDeletion.Target, at revision: Int64, withValues: Bool) throws(StorageError)
+    package func deleteIfLarge(_ target: LargeDeletion.Target, at revision: Int64, withValues: Bool)
+        throws(StorageError)
         -> LargeDeletion?
     {
         guard let limit = largeDeletionLimit, target.range.end != .single else { return nil }
@@ -31,7 +34,8 @@ extension BufferedMVCCTable {
             let deletion = LargeDeletion(range: try bounds(of: target, buffered), revision: revision, count: count)
             add(
                 RangeTombstone(
-                    target: target, deletion: deletion, first: active.end, offset: active.changes.count, bufferedKeys: buffered,
+                    target: target, deletion: deletion, first: active.end, offset: active.changes.count,
+                    bufferedKeys: buffered,
                     time: time, client: client))
             return deletion
         }
@@ -48,7 +52,8 @@ extension BufferedMVCCTable {
     }
 
     /// Reads what an ordinary deletion would read, until that reaches the limit.
-    private func isLarge(_ target: LargeDeletion.Target, _ limit: LargeDeletionLimit, withValues: Bool) throws(StorageError)
+    private func isLarge(_ target: LargeDeletion.Target, _ limit: LargeDeletionLimit, withValues: Bool)
+        throws(StorageError)
         -> Bool
     {
         let isCrowded = limit.isCrowded(
@@ -71,7 +76,9 @@ extension BufferedMVCCTable {
     }
 
     /// Visits the keys of a target until `body` returns false.
-    private func visitStates(of target: LargeDeletion.Target, isIndexOnly: Bool, withValues: Bool, _ body: (KeyValue) -> Bool)
+    private func visitStates(
+        of target: LargeDeletion.Target, isIndexOnly: Bool, withValues: Bool, _ body: (KeyValue) -> Bool
+    )
         throws(StorageError)
     {
         switch target {
@@ -88,7 +95,9 @@ extension BufferedMVCCTable {
     private func bufferedKeys(of target: LargeDeletion.Target) throws(StorageError) -> [KeyBytes: Int64] {
         var found: [KeyBytes: Int64] = [:]
         var keys = target.lease.map { (frozen?.leased[$0] ?? []) + (active.leased[$0] ?? []) } ?? []
-        for buffer in target.lease == nil ? snapshot().buffers : [] { buffer.forEach(in: target.range) { keys.append($0.key) } }
+        for buffer in target.lease == nil ? snapshot().buffers : [] {
+            buffer.forEach(in: target.range) { keys.append($0.key) }
+        }
         for key in keys {
             let cached = try lookUp(key)
             if let state = cached.state, target.covers(key.bytes, lease: state.lease) { found[key] = cached.change }
@@ -97,7 +106,8 @@ extension BufferedMVCCTable {
     }
 
     /// `LargeDeletion.range`.
-    private func bounds(of target: LargeDeletion.Target, _ buffered: [KeyBytes: Int64]) throws(StorageError) -> KeyRange {
+    private func bounds(of target: LargeDeletion.Target, _ buffered: [KeyBytes: Int64]) throws(StorageError) -> KeyRange
+    {
         guard let lease = target.lease else { return target.range }
         let keys = try rows.outermostKeys(ofLease: lease) + buffered.keys
         guard let first = keys.min(), let last = keys.max() else { return target.range }

@@ -5,9 +5,10 @@ import V2Store
 
 /// The MVCC table: recent changes in write buffers, everything else in the state database.
 ///
-/// Lookups go through a `BufferCache`. Unlike in `BufferedNodeTable`, a buffer holds every change, not only the last one of each
-/// key, because all of them stay in the history. Changes are numbered consecutively across the buffers and the database, so the
-/// number locates a change. The changes of one key form a chain (`previous`) that leads from memory into the database.
+/// Lookups go through a `BufferCache`. Unlike in `BufferedNodeTable`, a buffer holds every change, not only the last
+/// one of each key, because all of them stay in the history. Changes are numbered consecutively across the buffers and
+/// the database, so the number locates a change. The changes of one key form a chain (`previous`) that leads from
+/// memory into the database.
 ///
 /// A class, like `BufferedNodeTable`. Confined to one thread.
 package final class BufferedMVCCTable: MVCCTable {
@@ -38,7 +39,8 @@ package final class BufferedMVCCTable: MVCCTable {
     /// The revision of the last change.
     private(set) var latestRevision: Int64
 
-    /// The size up to which a cache generation outlasts its write buffer, so that most puts to a small store read nothing.
+    /// The size up to which a cache generation outlasts its write buffer, so that most puts to a small store read
+    /// nothing.
     private static var generationBytes: Int { CacheScale.scale(12 << 20) }
 
     private struct LastRead {
@@ -54,7 +56,8 @@ package final class BufferedMVCCTable: MVCCTable {
         self.leases = leases
         published = PublishedBuffers(
             BufferSnapshot.Unsorted(
-                active: active.shared, storedRevision: counters.current, latestRevision: counters.current, pageCounts: pageCounts)
+                active: active.shared, storedRevision: counters.current, latestRevision: counters.current,
+                pageCounts: pageCounts)
         )
     }
 
@@ -72,7 +75,9 @@ package final class BufferedMVCCTable: MVCCTable {
     package func state(of key: [UInt8], at revision: Int64?, withValue: Bool) throws(StorageError) -> KeyValue? {
         let key = KeyBytes(key)
         guard let revision, revision < latestRevision else { return try latestState(key, withValue: withValue) }
-        return try withView { (view) throws(StorageError) in try view.state(of: key.bytes, at: revision, withValue: withValue) }
+        return try withView { (view) throws(StorageError) in
+            try view.state(of: key.bytes, at: revision, withValue: withValue)
+        }
     }
 
     private func latestState(_ key: KeyBytes, withValue: Bool) throws(StorageError) -> KeyValue? {
@@ -141,7 +146,9 @@ package final class BufferedMVCCTable: MVCCTable {
             key: key, revision: state.modified, created: state.created, version: state.version, lease: state.lease,
             previous: before.cached.change,
             time: time, client: client, value: state.value, valueSum: sum, isNew: !before.cached.exists)
-        append(change, over: before, CachedKey(state: state, valueSum: sum, change: active.end, bufferNumber: cache.bufferNumber))
+        append(
+            change, over: before,
+            CachedKey(state: state, valueSum: sum, change: active.end, bufferNumber: cache.bufferNumber))
     }
 
     package func delete(_ old: KeyValue, at revision: Int64) throws(StorageError) {
@@ -181,11 +188,13 @@ package final class BufferedMVCCTable: MVCCTable {
     private func removeFromHash(of cached: CachedKey) {
         guard let state = cached.state else { return }
         hash.remove(
-            key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
+            key: state.key, created: state.created, modified: state.modified, version: state.version,
+            lease: state.lease,
             valueSum: cached.valueSum)
     }
 
-    /// Nothing to do here: the store rejects reads of compacted revisions, and `MVCCWriter.sweep` deletes the rows later.
+    /// Nothing to do here: the store rejects reads of compacted revisions, and `MVCCWriter.sweep` deletes the rows
+    /// later.
     package func compact(to _: Int64) {}
 
     // MARK: Leases
@@ -222,7 +231,8 @@ package final class BufferedMVCCTable: MVCCTable {
         var buffer = active
         // Reserve slightly more than last time, because growing near the end would copy everything.
         let expected = min(buffer.changes.count, 1 << 15) / 8 * 9
-        buffer.retiredCache = cache.startNextBuffer(expected: expected, keepsYoung: cache.young.bytes < Self.generationBytes)
+        buffer.retiredCache = cache.startNextBuffer(
+            expected: expected, keepsYoung: cache.young.bytes < Self.generationBytes)
         active = MVCCWriteBuffer(first: buffer.end, expected: expected)
         return buffer
     }
@@ -293,7 +303,8 @@ package final class BufferedMVCCTable: MVCCTable {
 extension StateHash {
     mutating func add(_ state: KeyValue, valueSum: UInt64) {
         add(
-            key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
+            key: state.key, created: state.created, modified: state.modified, version: state.version,
+            lease: state.lease,
             valueSum: valueSum)
     }
 }
@@ -317,7 +328,9 @@ extension BufferedMVCCTable {
         }
     }
 
-    package func countSome(in range: KeyRange, at revision: Int64?) throws(StorageError) -> (count: Int64, rest: [KeyRange]) {
+    package func countSome(in range: KeyRange, at revision: Int64?) throws(StorageError) -> (
+        count: Int64, rest: [KeyRange]
+    ) {
         try withView { (view) throws(StorageError) in try view.countSome(in: range, at: revision) }
     }
 

@@ -1,10 +1,11 @@
 import MVCC
 
-/// One generation of the MVCC key cache. It lives for at least two write buffers, only grows, and is dropped as a whole.
+/// One generation of the MVCC key cache. It lives for at least two write buffers, only grows, and is dropped as a
+/// whole.
 ///
-/// A `Dictionary` would rehash the key for each lookup and dereference every key that it probes. Here a key is hashed once for
-/// all generations, and probing uses a compact table of hashes (open addressing, linear probing). The entries are stored
-/// separately, in insertion order.
+/// A `Dictionary` would rehash the key for each lookup and dereference every key that it probes. Here a key is hashed
+/// once for all generations, and probing uses a compact table of hashes (open addressing, linear probing). The entries
+/// are stored separately, in insertion order.
 struct KeyCache: CacheGeneration, Sendable {
     /// A key with its hash. The hash is randomly seeded, so clients cannot choose colliding keys.
     struct Key {
@@ -69,13 +70,17 @@ struct KeyCache: CacheGeneration, Sendable {
     /// Marks the keys that `target` covers as deleted.
     mutating func delete(_ target: LargeDeletion.Target) {
         for index in values.indices {
-            guard let lease = values[index].state?.lease, target.covers(keys[index].bytes, lease: lease) else { continue }
+            guard let lease = values[index].state?.lease, target.covers(keys[index].bytes, lease: lease) else {
+                continue
+            }
             values[index] = CachedKey(state: nil, change: MVCCChange.unknown, bufferNumber: values[index].bufferNumber)
         }
     }
 
     /// The key's slot, or the free slot that it would get.
-    private func slot(of key: Key) -> Int { slot(from: key.hash) { $0.hash == key.hash && keys[Int($0.index)] == key.bytes } }
+    private func slot(of key: Key) -> Int {
+        slot(from: key.hash) { $0.hash == key.hash && keys[Int($0.index)] == key.bytes }
+    }
 
     private func slot(from hash: UInt32, matches: (Slot) -> Bool) -> Int {
         let mask = slots.count - 1

@@ -1,7 +1,8 @@
 import Codec
 import MVCC
 
-/// Decides which deletions are left to the flush as a `RangeTombstone`. Members may decide differently; see `LargeDeletion`.
+/// Decides which deletions are left to the flush as a `RangeTombstone`. Members may decide differently; see
+/// `LargeDeletion`.
 package struct LargeDeletionLimit: Sendable {
     /// A deletion of this size is always large.
     let size: RangeLimit

@@ -31,7 +31,8 @@ final class MVCCReader {
         selectDeletion = try connection.prepare("SELECT change FROM deleted WHERE key = ?")
         selectValue = try connection.prepare("SELECT value FROM revisions WHERE change = ?")
         selectPointers = try connection.prepare("SELECT previous, jump, version FROM revisions WHERE change = ?")
-        selectChange = try connection.prepare("SELECT revision, created, version, lease, value FROM revisions WHERE change = ?")
+        selectChange = try connection.prepare(
+            "SELECT revision, created, version, lease, value FROM revisions WHERE change = ?")
         selectLastUpTo = try connection.prepare(
             "SELECT change, revision FROM revisions WHERE change <= ? ORDER BY change DESC LIMIT 1")
         selectCounters = try connection.prepare("SELECT revision, compacted, change FROM state")
@@ -76,7 +77,8 @@ final class MVCCReader {
             version: row.integer(first + 3),
             lease: row.integer(first + 4))
         return CachedKey(
-            state: state, hasValue: sum == nil, valueSum: sum.map { UInt64(bitPattern: $0) } ?? StateHash.sum(of: value),
+            state: state, hasValue: sum == nil,
+            valueSum: sum.map { UInt64(bitPattern: $0) } ?? StateHash.sum(of: value),
             change: row.integer(first))
     }
 
@@ -124,7 +126,8 @@ final class MVCCReader {
     func pointers(of change: Int64) throws(StorageError) -> (previous: Int64, jump: Int64, version: Int64)? {
         try selectPointers.bind(1, change)
         defer { selectPointers.reset() }
-        return try selectPointers.step() ? (selectPointers.integer(0), selectPointers.integer(1), selectPointers.integer(2)) : nil
+        return try selectPointers.step()
+            ? (selectPointers.integer(0), selectPointers.integer(1), selectPointers.integer(2)) : nil
     }
 
     /// Follows a key's change chain from `newest` back to the last change at or before `bound`; 0 if there is none.
@@ -152,7 +155,8 @@ final class MVCCReader {
             version: selectChange.integer(2), lease: selectChange.integer(3))
     }
 
-    /// The state that an update or a deletion after the compaction revision replaced. Compaction keeps it, so its absence is corruption.
+    /// The state that an update or a deletion after the compaction revision replaced. Compaction keeps it, so its
+    /// absence is corruption.
     func replacedState(_ change: Int64, key: [UInt8]) throws(StorageError) -> KeyValue? {
         let state = try state(after: change, key: key, withValue: true)
         if state == nil { try require(change) }
@@ -174,7 +178,11 @@ final class MVCCReader {
             let middle = low + (high - low + 1) / 2
             try selectLastUpTo.bind(1, middle)
             let hasRow = try selectLastUpTo.step()
-            if hasRow, selectLastUpTo.integer(1) > revision { high = selectLastUpTo.integer(0) - 1 } else { low = middle }
+            if hasRow, selectLastUpTo.integer(1) > revision {
+                high = selectLastUpTo.integer(0) - 1
+            } else {
+                low = middle
+            }
             selectLastUpTo.reset()
         }
         lastBound = (revision, low)
@@ -247,7 +255,9 @@ final class MVCCReader {
             let change: Int64
 
             /// A copy that stays valid.
-            var known: CachedKey { CachedKey(state: state.version == 0 ? nil : KeyValue(copying: state), change: change) }
+            var known: CachedKey {
+                CachedKey(state: state.version == 0 ? nil : KeyValue(copying: state), change: change)
+            }
         }
 
         /// The next key, with its value if requested.
@@ -257,7 +267,8 @@ final class MVCCReader {
             let version = rows.integer(4)
             if withValues, version != 0, rows.isNull(6) { throw MVCCReader.missing(change, in: file) }
             let state = BorrowedKeyValue(
-                key: rows.borrowedBytes(0), value: rows.borrowedBytes(6), created: rows.integer(3), modified: rows.integer(2),
+                key: rows.borrowedBytes(0), value: rows.borrowedBytes(6), created: rows.integer(3),
+                modified: rows.integer(2),
                 version: version, lease: rows.integer(5))
             return Row(state: state, change: change)
         }
@@ -298,7 +309,8 @@ final class MVCCReader {
     private var cursorStatements: [CursorKind: Statement] = [:]
 
     /// - Parameter withDeleted: Whether to include keys whose deletion is not compacted yet.
-    func makeCursor(_ range: KeyRange, withValues: Bool, withDeleted: Bool, isDescending: Bool = false) throws(StorageError)
+    func makeCursor(_ range: KeyRange, withValues: Bool, withDeleted: Bool, isDescending: Bool = false)
+        throws(StorageError)
         -> RowCursor
     {
         let end = range.upperBound
@@ -310,8 +322,10 @@ final class MVCCReader {
         } else {
             let join = "LEFT JOIN revisions AS long ON long.change = CASE WHEN sum IS NOT NULL THEN newest.change END"
             let source = withValues ? "\(Self.valueColumn) FROM newest \(join)" : "NULL FROM newest"
-            let newest = "SELECT newest.key, \(Self.stateColumns), \(source) WHERE \(Self.condition(range, on: "newest.key").sql)"
-            let deleted = " UNION ALL SELECT key, change, 0, 0, 0, 0, NULL FROM deleted WHERE \(Self.condition(range).sql)"
+            let newest =
+                "SELECT newest.key, \(Self.stateColumns), \(source) WHERE \(Self.condition(range, on: "newest.key").sql)"
+            let deleted =
+                " UNION ALL SELECT key, change, 0, 0, 0, 0, NULL FROM deleted WHERE \(Self.condition(range).sql)"
             statement = try connection.prepare(
                 newest + (withDeleted ? deleted : "") + " ORDER BY 1" + (isDescending ? " DESC" : ""))
             cursorStatements[kind] = statement
@@ -345,7 +359,8 @@ final class MVCCReader {
     }
 
     /// A statement bound to `range`. It is prepared once for bounded ranges and once for open-ended ones.
-    private func statement(_ cache: inout [Bool: Statement], _ range: KeyRange, _ sql: (String) -> String) throws(StorageError)
+    private func statement(_ cache: inout [Bool: Statement], _ range: KeyRange, _ sql: (String) -> String)
+        throws(StorageError)
         -> Statement
     {
         let (condition, end) = MVCCReader.condition(range)
@@ -371,10 +386,11 @@ final class MVCCReader {
         let valueBytes: Int
     }
 
-    /// Visits the changes from `first` on, in order, until `body` returns false. Its second argument loads the full state, and is
-    /// valid only during the call.
+    /// Visits the changes from `first` on, in order, until `body` returns false. Its second argument loads the full
+    /// state, and is valid only during the call.
     ///
-    /// - Parameter compacted: Only compaction leaves gaps in the numbers, so a gap after a later revision is corruption.
+    /// - Parameter compacted: Only compaction leaves gaps in the numbers, so a gap after a later revision is
+    ///   corruption.
     func changes(
         from first: Int64, compacted: Int64 = .max, _ body: (Row, () -> KeyValue) throws(StorageError) -> Bool
     ) throws(StorageError) {
@@ -390,11 +406,13 @@ final class MVCCReader {
             expected = successor(rows)
             let key = rows.bytes(2)
             let row = Row(
-                change: rows.integer(0), revision: rows.integer(1), version: rows.integer(4), previous: rows.integer(6), key: key,
+                change: rows.integer(0), revision: rows.integer(1), version: rows.integer(4), previous: rows.integer(6),
+                key: key,
                 valueBytes: Int(clamping: rows.integer(7)))
             let shouldContinue = try body(row) {
                 KeyValue(
-                    key: key, value: rows.bytes(8), created: rows.integer(3), modified: rows.integer(1), version: rows.integer(4),
+                    key: key, value: rows.bytes(8), created: rows.integer(3), modified: rows.integer(1),
+                    version: rows.integer(4),
                     lease: rows.integer(5))
             }
             if !shouldContinue { return }

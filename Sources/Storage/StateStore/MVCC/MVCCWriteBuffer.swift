@@ -59,7 +59,8 @@ package struct MVCCCounters: Equatable, Sendable {
 
 /// MVCC changes that are applied but not yet flushed to the state database.
 struct MVCCWriteBuffer: Sendable {
-    /// The number of the first change. Numbers are consecutive over `changes` and the changes that `tombstones` stand for.
+    /// The number of the first change. Numbers are consecutive over `changes` and the changes that `tombstones` stand
+    /// for.
     let first: Int64
     private(set) var changes: [MVCCChange] = []
     private(set) var tombstones: [RangeTombstone] = []
@@ -75,7 +76,8 @@ struct MVCCWriteBuffer: Sendable {
     private(set) var bytes = 0
     /// The size at the start of the current batch of entries.
     var batchStart = (changes: 0, bytes: 0)
-    /// The cache generation that was evicted when this buffer was frozen. It is carried along to be freed off the apply thread.
+    /// The cache generation that was evicted when this buffer was frozen. It is carried along to be freed off the apply
+    /// thread.
     var retiredCache = KeyCache()
 
     /// The first `sharedCount` of `changes`, which include all before the last tombstone.
@@ -88,7 +90,9 @@ struct MVCCWriteBuffer: Sendable {
         changes.reserveCapacity(expected)
     }
 
-    var isEmpty: Bool { changes.isEmpty && tombstones.isEmpty && leases.isEmpty && leaseCheckpoint == LeaseCheckpoint() }
+    var isEmpty: Bool {
+        changes.isEmpty && tombstones.isEmpty && leases.isEmpty && leaseCheckpoint == LeaseCheckpoint()
+    }
 
     /// The number of the next change.
     var end: Int64 { number(at: changes.count, after: tombstones.last) }
@@ -103,7 +107,9 @@ struct MVCCWriteBuffer: Sendable {
     /// Nil also for a change that a tombstone stands for.
     subscript(number: Int64) -> MVCCChange? {
         guard number >= first, number < end else { return nil }
-        guard let tombstone = tombstones.last(where: { $0.first <= number }) else { return changes[Int(number - first)] }
+        guard let tombstone = tombstones.last(where: { $0.first <= number }) else {
+            return changes[Int(number - first)]
+        }
         return number < tombstone.end ? nil : changes[tombstone.offset + Int(number - tombstone.end)]
     }
 
@@ -116,12 +122,15 @@ struct MVCCWriteBuffer: Sendable {
 
     mutating func append(_ tombstone: RangeTombstone) {
         let bounds = tombstone.deletion.range
-        bytes += Self.tombstoneBytes + 48 * tombstone.bufferedKeys.count + bounds.start.count + (bounds.upperBound?.count ?? 0)
+        bytes +=
+            Self.tombstoneBytes + 48 * tombstone.bufferedKeys.count + bounds.start.count
+            + (bounds.upperBound?.count ?? 0)
         share()
         tombstones.append(tombstone)
     }
 
-    /// Far more than its memory, so that a buffer is full before it has many: each lookup in the database checks all of them.
+    /// Far more than its memory, so that a buffer is full before it has many: each lookup in the database checks all of
+    /// them.
     private static let tombstoneBytes = 64 << 10
 
     mutating func append(_ change: consuming MVCCChange) {
@@ -157,8 +166,8 @@ struct CachedKey: Sendable {
     /// False if the value is long and was not loaded into `state`.
     var hasValue = true
     var valueSum: UInt64 = 0
-    /// The key's last change, which may be a deletion; `MVCCChange.unknown` if the key does not exist and only the database can
-    /// tell.
+    /// The key's last change, which may be a deletion; `MVCCChange.unknown` if the key does not exist and only the
+    /// database can tell.
     var change: Int64
     /// The number of the write buffer that last changed the key; 0 if it was only read.
     var bufferNumber: UInt64 = 0

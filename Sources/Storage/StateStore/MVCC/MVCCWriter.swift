@@ -84,11 +84,11 @@ final class MVCCWriter {
         try saveClock.run()
     }
 
-    /// Writes a tombstone as ordinary deletions, a bounded number at a time. All earlier changes are written, so its keys are exactly
-    /// the rows of `newest` that it covers.
+    /// Writes a tombstone as ordinary deletions, a bounded number at a time. All earlier changes are written, so its
+    /// keys are exactly the rows of `newest` that it covers.
     ///
-    /// Continuing a key's jump pointers would read its last change, a random page for each key. They start again instead, so a search
-    /// passes such a deletion by its `previous` pointer.
+    /// Continuing a key's jump pointers would read its last change, a random page for each key. They start again
+    /// instead, so a search passes such a deletion by its `previous` pointer.
     private func write(_ tombstone: RangeTombstone) throws(StorageError) {
         var rest = tombstone.target.range
         var number = tombstone.first
@@ -101,7 +101,9 @@ final class MVCCWriter {
                 changes.append(tombstone.change(of: KeyBytes(state.key), previous: cached.change))
             }
             rows.stop()
-            guard let last = changes.last else { return try tombstone.require(count: number - tombstone.first, in: connection) }
+            guard let last = changes.last else {
+                return try tombstone.require(count: number - tombstone.first, in: connection)
+            }
             try write(changes, from: number, restartsJumps: true)
             Failpoint.hit("tree.write.large-deletion")
             rest.start = last.key.bytes + [0]
@@ -114,7 +116,8 @@ final class MVCCWriter {
         hasDeleted = try selectAnyDeleted.firstInteger() != nil
         bufferPointers = []
         bufferStart = first
-        // All lookups come first. The history has just read the same pages, and new rows would evict them from the cache.
+        // All lookups come first. The history has just read the same pages, and new rows would evict them from the
+        // cache.
         let previous = try changes.map { change throws(StorageError) in try link(change, restartsJumps: restartsJumps) }
         insert.expect(changes.count)
         for index in changes.indices {
@@ -139,8 +142,8 @@ final class MVCCWriter {
     /// Continues the chain of the change's key in `bufferPointers`. Returns the number of the key's previous change.
     private func link(_ change: MVCCChange, restartsJumps: Bool) throws(StorageError) -> Int64 {
         var previous = change.previous
-        // The key is created; if it existed earlier, its chain continues from its deletion. An imported key (`StateImport`) may
-        // start at any version.
+        // The key is created; if it existed earlier, its chain continues from its deletion. An imported key
+        // (`StateImport`) may start at any version.
         if change.version == 1 || previous == MVCCChange.unknown {
             if previous == MVCCChange.unknown { previous = hasDeleted ? try stored.deletion(of: change.key) ?? 0 : 0 }
             if previous != 0 {
@@ -193,8 +196,8 @@ final class MVCCWriter {
         try insertDeleted.run()
     }
 
-    /// The depth and jump pointer of the change that follows `previous`. If the two preceding jumps are equally long, the new one
-    /// spans both (Myers, An applicative random-access stack, 1983). The chain ends where it was compacted.
+    /// The depth and jump pointer of the change that follows `previous`. If the two preceding jumps are equally long,
+    /// the new one spans both (Myers, An applicative random-access stack, 1983). The chain ends where it was compacted.
     private func pointers(after previous: Int64) throws(StorageError) -> (depth: Int64, jump: Int64) {
         guard previous != 0, let before = try pointers(of: previous) else { return (1, 0) }
         let depth = before.depth + 1
@@ -203,14 +206,16 @@ final class MVCCWriter {
     }
 
     private func pointers(of change: Int64) throws(StorageError) -> (depth: Int64, jump: Int64)? {
-        if change >= bufferStart, change - bufferStart < bufferPointers.count { return bufferPointers[Int(change - bufferStart)] }
+        if change >= bufferStart, change - bufferStart < bufferPointers.count {
+            return bufferPointers[Int(change - bufferStart)]
+        }
         try selectPointers.bind(1, change)
         defer { selectPointers.reset() }
         return try selectPointers.step() ? (selectPointers.integer(0), selectPointers.integer(1)) : nil
     }
 
-    /// The depth that a change at `depth` jumps to. Written as a sum of numbers 2ⁿ-1, largest first, the depth's last term is the
-    /// jump length.
+    /// The depth that a change at `depth` jumps to. Written as a sum of numbers 2ⁿ-1, largest first, the depth's last
+    /// term is the jump length.
     static func jumpDepth(_ depth: Int64) -> Int64 {
         var rest = depth
         while rest > 0 {

@@ -2,14 +2,16 @@ import Algorithms
 import MVCC
 import StorageFiles
 
-/// Key counts for buckets of the key space. Built lazily by count requests, and updated whenever a key is created or deleted.
+/// Key counts for buckets of the key space. Built lazily by count requests, and updated whenever a key is created or
+/// deleted.
 ///
-/// Clients such as Kubernetes count the same large ranges repeatedly. The first count scans every key; later ones scan only the
-/// buckets at the ends of the range. Nothing is stored until a client counts.
+/// Clients such as Kubernetes count the same large ranges repeatedly. The first count scans every key; later ones scan
+/// only the buckets at the ends of the range. Nothing is stored until a client counts.
 struct RangeCountIndex: Sendable {
     /// Sorted; the first is the empty key. A bucket ends where the next one starts.
     private var starts = [KeyBytes([])]
-    /// Nil for a bucket that is not counted. Apart from `starts`, so that it is cheap to copy while a reader has a snapshot.
+    /// Nil for a bucket that is not counted. Apart from `starts`, so that it is cheap to copy while a reader has a
+    /// snapshot.
     private var counts: [Int64?] = [nil]
     private var bytes = 0
 
@@ -19,7 +21,8 @@ struct RangeCountIndex: Sendable {
 
     private func bucket(of key: KeyBytes) -> Int { starts.partitioningIndex { key < $0 } - 1 }
 
-    /// The keys in the counted buckets that lie within `range`, and the parts of it that remain; nil if there is no such bucket.
+    /// The keys in the counted buckets that lie within `range`, and the parts of it that remain; nil if there is no
+    /// such bucket.
     func count(_ range: KeyRange) -> (count: Int64, rest: [KeyRange])? {
         let first = starts.partitioningIndex { !($0 < KeyBytes(range.start)) }
         let end = range.upperBound.map { bucket(of: KeyBytes($0)) } ?? starts.count

@@ -3,10 +3,11 @@ import SQLite
 import StorageFiles
 import V2Store
 
-/// A large deletion in a write buffer. It stands for one change per deleted key, in key order, which only the flush writes.
+/// A large deletion in a write buffer. It stands for one change per deleted key, in key order, which only the flush
+/// writes.
 ///
-/// Invariant: it deletes exactly the keys that it covers in the state after change `first - 1`, and those are `count` many. The
-/// flush checks the number. See docs/architecture/storage.md, "Large deletions".
+/// Invariant: it deletes exactly the keys that it covers in the state after change `first - 1`, and those are `count`
+/// many. The flush checks the number. See docs/architecture/storage.md, "Large deletions".
 struct RangeTombstone: Sendable {
     let target: LargeDeletion.Target
     let deletion: LargeDeletion
@@ -87,7 +88,9 @@ extension MVCCWriteBuffer {
             defer { rows.stop() }
             while let cached = try rows.next(), let state = cached.state {
                 let key = KeyBytes(state.key)
-                if changed.last(of: key, at: before) != nil || earlier.hide(state, writtenBy: cached.change) { continue }
+                if changed.last(of: key, at: before) != nil || earlier.hide(state, writtenBy: cached.change) {
+                    continue
+                }
                 try visitBuffered(before: key)
                 try body(state, cached)
             }

@@ -1,11 +1,12 @@
 import SQLite
 import StorageFiles
 
-/// Deletes the rows that a compaction has made invisible: states superseded at or before its revision, and earlier deletions. A
-/// deletion at that revision stays until the next compaction, for watches that start there.
+/// Deletes the rows that a compaction has made invisible: states superseded at or before its revision, and earlier
+/// deletions. A deletion at that revision stays until the next compaction, for watches that start there.
 ///
-/// A round first collects such rows from many changes, and then deletes them in row order, so that each page is written once. Progress
-/// is stored only at its end. A round can be repeated after a crash, because a row is deleted before the change that leads to it.
+/// A round first collects such rows from many changes, and then deletes them in row order, so that each page is written
+/// once. Progress is stored only at its end. A round can be repeated after a crash, because a row is deleted before the
+/// change that leads to it.
 ///
 /// A value, so that the owner can go back to its copy when a transaction fails.
 struct RevisionSweep {
@@ -42,7 +43,8 @@ struct RevisionSweep {
             "SELECT change, revision, version, previous FROM revisions WHERE change > ? ORDER BY change")
         deleteChange = try connection.prepare("DELETE FROM revisions WHERE change = ?")
         deleteTombstone = try connection.prepare(
-            "DELETE FROM deleted WHERE change = ?1 AND key = (SELECT key FROM revisions WHERE change = ?1 AND version = 0)")
+            "DELETE FROM deleted WHERE change = ?1 AND key = (SELECT key FROM revisions WHERE change = ?1 AND version = 0)"
+        )
         revision = try connection.integer("SELECT purged_revision FROM state") ?? 0
         change = try connection.integer("SELECT purged_change FROM state") ?? 0
     }
@@ -86,7 +88,9 @@ struct RevisionSweep {
         round.isDeleting = true
     }
 
-    private mutating func delete(_ rows: inout ArraySlice<Int64>, maxRows: Int, _ shouldStop: () -> Bool) throws(StorageError) {
+    private mutating func delete(_ rows: inout ArraySlice<Int64>, maxRows: Int, _ shouldStop: () -> Bool)
+        throws(StorageError)
+    {
         for count in 1...maxRows {
             guard let row = rows.popLast() else { return }
             for statement in [deleteTombstone, deleteChange] {

@@ -1,7 +1,7 @@
 import Synchronization
 
-/// The changes of one write buffer, as any thread may read them. The apply thread adds them, and the first thread that needs them
-/// sorts them, so that writes which no read follows cost no sorting.
+/// The changes of one write buffer, as any thread may read them. The apply thread adds them, and the first thread that
+/// needs them sorts them, so that writes which no read follows cost no sorting.
 final class SharedChanges: Sendable {
     /// Has its own lock, so that adding never waits for a sort.
     private let unsorted = Mutex<[SortedChanges.Element]>([])

@@ -3,7 +3,8 @@ import MVCC
 
 /// The changes of a write buffer, sorted by key and then by number, as in the memtable of a log-structured store.
 ///
-/// They are stored in small chunks, so that an insert moves one chunk, and copies only that while a reader has a snapshot.
+/// They are stored in small chunks, so that an insert moves one chunk, and copies only that while a reader has a
+/// snapshot.
 struct SortedChanges: Sendable {
     /// Not a tuple, which Swift copies through its run-time metadata.
     struct Element {
@@ -44,7 +45,8 @@ struct SortedChanges: Sendable {
         return offset > 0 ? (chunk, offset - 1) : (chunk - 1, chunk > 0 ? chunks[chunk - 1].count - 1 : 0)
     }
 
-    /// The position of the first element that `isAfter` a point in the order, or of the one before it if `isDescending`.
+    /// The position of the first element that `isAfter` a point in the order, or of the one before it if
+    /// `isDescending`.
     private func seek(isDescending: Bool, _ isAfter: (Element) -> Bool) -> Position {
         if chunks.isEmpty { return (0, 0) }
         let (chunk, offset) = boundary(isAfter)
@@ -83,16 +85,24 @@ struct SortedChanges: Sendable {
             self.range = range
             self.isDescending = isDescending
             let bound = (isDescending ? range.upperBound : range.start).map(KeyBytes.init)
-            move(to: changes.seek(isDescending: isDescending) { element in bound.map { element.change.key >= $0 } ?? false })
+            move(
+                to: changes.seek(isDescending: isDescending) { element in
+                    bound.map { element.change.key >= $0 } ?? false
+                })
         }
 
         /// Moves past `key`, and returns its last change that is visible at `point`.
         mutating func next(at point: ReadPoint) -> Element? {
             guard let passed = key, let element = changes[position] else { return nil }
             move(to: changes.position(after: position, isDescending: isDescending))
-            guard key == passed else { return point.sees(element.change.revision, change: element.number) ? element : nil }
+            guard key == passed else {
+                return point.sees(element.change.revision, change: element.number) ? element : nil
+            }
             // One key may have thousands of changes.
-            move(to: changes.seek(isDescending: isDescending) { isDescending ? $0.change.key >= passed : $0.change.key > passed })
+            move(
+                to: changes.seek(isDescending: isDescending) {
+                    isDescending ? $0.change.key >= passed : $0.change.key > passed
+                })
             return changes.last(of: passed, at: point)
         }
 

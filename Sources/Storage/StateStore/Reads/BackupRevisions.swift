@@ -42,7 +42,8 @@ package struct BackupRevisions {
     }
 
     /// Visits every uncompacted change in order. For a deletion, only `key` and `modified` are meaningful.
-    package func forEachChange(_ body: (_ state: KeyValue, _ isDeletion: Bool) throws(StorageError) -> Void) throws(StorageError)
+    package func forEachChange(_ body: (_ state: KeyValue, _ isDeletion: Bool) throws(StorageError) -> Void)
+        throws(StorageError)
     {
         try rows.changes(from: 0) { (row, state) throws(StorageError) in
             try body(state(), row.version == 0)

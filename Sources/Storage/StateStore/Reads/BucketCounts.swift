@@ -1,6 +1,7 @@
 import MVCC
 
-/// The keys that reads have counted in the file, for the apply thread's `RangeCountIndex`. `StateMachine.learn` drops what is stale.
+/// The keys that reads have counted in the file, for the apply thread's `RangeCountIndex`. `StateMachine.learn` drops
+/// what is stale.
 package struct BucketCounts: Sendable {
     struct Bucket {
         let range: KeyRange

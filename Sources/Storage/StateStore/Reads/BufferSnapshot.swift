@@ -12,8 +12,9 @@ struct ReadPoint {
 
 /// All that the write buffers know at one moment and a reader of the state database lacks.
 ///
-/// Invariant: it has every change after `storedRevision` and up to `latestRevision`. Any transaction of the file that has reached
-/// `storedRevision` therefore has all the rest of any revision up to that moment, until a compaction. It may have later changes too.
+/// Invariant: it has every change after `storedRevision` and up to `latestRevision`. Any transaction of the file that
+/// has reached `storedRevision` therefore has all the rest of any revision up to that moment, until a compaction. It
+/// may have later changes too.
 struct BufferSnapshot: Sendable {
     /// The parts of a snapshot, which the apply thread collects without copying or sorting anything.
     struct Unsorted: Sendable {
@@ -69,7 +70,8 @@ struct BufferSnapshot: Sendable {
         tombstones(after: revision, at: point).contains { $0.deletion.range.intersection(range) != nil }
     }
 
-    /// As `RangeCountIndex.count`, at any revision that the buffers reach back to. Writes overtake a read on its way to a thread.
+    /// As `RangeCountIndex.count`, at any revision that the buffers reach back to. Writes overtake a read on its way to
+    /// a thread.
     func indexedCount(of range: KeyRange, at revision: Int64) -> (count: Int64, rest: [KeyRange])? {
         guard let known = countIndex.count(range) else { return nil }
         if revision >= latestRevision { return known }
@@ -92,8 +94,8 @@ struct BufferSnapshot: Sendable {
     }
 }
 
-/// The write buffers of one `StateMachine` as it has last published them. Readers on other threads take their snapshots here, and so
-/// never wait for an entry that is being applied.
+/// The write buffers of one `StateMachine` as it has last published them. Readers on other threads take their snapshots
+/// here, and so never wait for an entry that is being applied.
 package final class PublishedBuffers: Sendable {
     private let latest: Mutex<BufferSnapshot.Unsorted>
 
@@ -106,8 +108,8 @@ package final class PublishedBuffers: Sendable {
 
 /// Caches the number of keys that remain after each page of a paginated range.
 ///
-/// Clients list with a limit, continue after the last key at the same revision, and get the remaining count with each page.
-/// Recounting for every page would be quadratic in the length of the list.
+/// Clients list with a limit, continue after the last key at the same revision, and get the remaining count with each
+/// page. Recounting for every page would be quadratic in the length of the list.
 ///
 /// The count at a revision never changes, so no entry is invalidated. A miss only costs a count.
 final class PageCountCache: Sendable {

@@ -4,8 +4,8 @@ import StorageFiles
 
 /// The one merge of the write buffers with the state database, for the apply thread and the read pools alike.
 ///
-/// It is valid within one transaction of the file, which may be behind the revision that is read, or ahead of it. A buffered change
-/// takes precedence over a row; a row that is too new leads to an older one through its change chain.
+/// It is valid within one transaction of the file, which may be behind the revision that is read, or ahead of it. A
+/// buffered change takes precedence over a row; a row that is too new leads to an older one through its change chain.
 final class MergedView: MVCCView {
     typealias Failure = StorageError
 
@@ -42,11 +42,14 @@ final class MergedView: MVCCView {
         if let buffered = buffers.lookUp(key, at: point) { return buffered.state?.with(value: withValue) }
         let found = try rows.newest(key, withValueUpTo: withValue ? point.revision : 0)
         let row = found ?? CachedKey(state: nil, change: MVCCChange.unknown)
-        return try state(of: key, row, at: point, buffers.tombstones(after: stored.current, at: point), withValue: withValue)
+        return try state(
+            of: key, row, at: point, buffers.tombstones(after: stored.current, at: point), withValue: withValue)
     }
 
     /// The state of a key without a visible buffered change, given its latest `row`.
-    private func state(of key: KeyBytes, _ row: CachedKey, at point: ReadPoint, _ unflushed: [RangeTombstone], withValue: Bool)
+    private func state(
+        of key: KeyBytes, _ row: CachedKey, at point: ReadPoint, _ unflushed: [RangeTombstone], withValue: Bool
+    )
         throws(StorageError) -> KeyValue?
     {
         if let state = row.state, state.modified <= point.revision {
@@ -55,16 +58,20 @@ final class MergedView: MVCCView {
         guard stored.current > point.revision else { return nil }
         let newest = row.change == MVCCChange.unknown ? try rows.deletion(of: key) ?? 0 : row.change
         guard newest != 0 else { return nil }
-        let change = try rows.change(from: newest, upTo: try rows.lastChange(upTo: point.revision, among: stored.change))
+        let change = try rows.change(
+            from: newest, upTo: try rows.lastChange(upTo: point.revision, among: stored.change))
         return try rows.state(after: change, key: key.bytes, withValue: withValue)
     }
 
     // MARK: Ranges
 
-    func scan(_ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (BorrowedKeyValue) -> Bool)
+    func scan(
+        _ range: KeyRange, at revision: Int64?, isDescending: Bool, withValues: Bool, _ body: (BorrowedKeyValue) -> Bool
+    )
         throws(StorageError) -> KeyRange?
     {
-        try merge(range, at: ReadPoint(revision: revision ?? .max), isDescending: isDescending, withValues: withValues, body)
+        try merge(
+            range, at: ReadPoint(revision: revision ?? .max), isDescending: isDescending, withValues: withValues, body)
     }
 
     /// As `scan`.
@@ -115,9 +122,13 @@ final class MergedView: MVCCView {
             defer { cursor.stop() }
             while let row = try cursor.next() {
                 let state = row.state
-                while orderOfChange(to: state.key) < 0, let key = buffered { guard try visit(key, nil) else { return rest } }
+                while orderOfChange(to: state.key) < 0, let key = buffered {
+                    guard try visit(key, nil) else { return rest }
+                }
                 // Most rows are the state themselves, and need no copy.
-                if state.version != 0, state.modified <= point.revision, unflushed.isEmpty, orderOfChange(to: state.key) > 0 {
+                if state.version != 0, state.modified <= point.revision, unflushed.isEmpty,
+                    orderOfChange(to: state.key) > 0
+                {
                     guard goesOn(after: state.key, try body(state)) else { return rest }
                 } else {
                     guard try visit(KeyBytes(Array(state.key)), row.known) else { return rest }
@@ -134,7 +145,9 @@ final class MergedView: MVCCView {
         if let revision, let count = buffers.pageCounts.count(of: range, at: revision) { return (count, []) }
         let point = ReadPoint(revision: revision ?? .max)
         if let known = buffers.indexedCount(of: range, at: point.revision) { return known }
-        if buffers.hasTombstone(in: range, after: stored.current, at: point) { return try countByMerging(range, at: point) }
+        if buffers.hasTombstone(in: range, after: stored.current, at: point) {
+            return try countByMerging(range, at: point)
+        }
         let next = try rows.key(atOffset: RangeCountIndex.keysPerBucket, in: range)
         let (bucket, rest) = next.map { (KeyRange(range.start, .before($0)), [KeyRange($0, range.end)]) } ?? (range, [])
         let keys = next != nil ? RangeCountIndex.keysPerBucket : try rows.count(range)
@@ -146,7 +159,9 @@ final class MergedView: MVCCView {
         return (counted.count, counted.rest + rest)
     }
 
-    private func countByMerging(_ range: KeyRange, at point: ReadPoint) throws(StorageError) -> (count: Int64, rest: [KeyRange]) {
+    private func countByMerging(_ range: KeyRange, at point: ReadPoint) throws(StorageError) -> (
+        count: Int64, rest: [KeyRange]
+    ) {
         var count: Int64 = 0
         let rest = try merge(range, at: point, withValues: false) { _ in
             count += 1

@@ -4,7 +4,8 @@ import SQLite
 import StorageFiles
 import V2Store
 
-/// Reads the MVCC tables on a connection of its own, in short transactions, because a checkpoint waits only briefly for readers.
+/// Reads the MVCC tables on a connection of its own, in short transactions, because a checkpoint waits only briefly for
+/// readers.
 ///
 /// Confined to one thread.
 package final class RevisionReader {
@@ -49,7 +50,9 @@ package final class RevisionReader {
 
     // MARK: Transactions
 
-    private var isTransactionOld: Bool { transaction.map { now() - $0.start >= Self.maxTransactionNanoseconds } ?? true }
+    private var isTransactionOld: Bool {
+        transaction.map { now() - $0.start >= Self.maxTransactionNanoseconds } ?? true
+    }
 
     /// Returns the counters in a young transaction that has reached `revision`. Consecutive reads share one.
     private func begin(reaching revision: Int64) throws(StorageError) -> MVCCCounters {
@@ -71,16 +74,21 @@ package final class RevisionReader {
     /// Runs one step of a cursor in one transaction.
     ///
     /// - Precondition: The cursor has begun at a revision that the state machine has published.
-    package func step(_ cursor: ReadCursor) throws(StorageError) -> (page: Result<ReadPage, MVCCError>, counts: BucketCounts) {
+    package func step(_ cursor: ReadCursor) throws(StorageError) -> (
+        page: Result<ReadPage, MVCCError>, counts: BucketCounts
+    ) {
         let revision = cursor.revisions?.current ?? 0
         let oldest = cursor.oldestRevision
-        let buffers = buffers.flatMap { $0.latestRevision >= revision && !isTransactionOld ? $0 : nil } ?? published.snapshot()
+        let buffers =
+            buffers.flatMap { $0.latestRevision >= revision && !isTransactionOld ? $0 : nil } ?? published.snapshot()
         // A snapshot may have replaced a state that had diverged, and had more revisions.
         guard buffers.latestRevision >= revision else { return (.success(cursor.restart()), BucketCounts()) }
         let stored = try begin(reaching: buffers.storedRevision)
         self.buffers = buffers
         // Asked after the transaction has begun, so that a deletion that it sees has been announced.
-        guard stored.compacted <= oldest || isRetained(oldest) else { return (.success(cursor.restart()), BucketCounts()) }
+        guard stored.compacted <= oldest || isRetained(oldest) else {
+            return (.success(cursor.restart()), BucketCounts())
+        }
         let deadline = now() + Self.maxTransactionNanoseconds
         let view = MergedView(buffers, rows, stored: stored, clock: now, deadline: deadline)
         return (try cursor.step(view), view.counts)
@@ -88,8 +96,8 @@ package final class RevisionReader {
 
     // MARK: Leases
 
-    /// The keys of a lease as last flushed, in order; nil if it has ended. Their index has no history, so this takes one transaction.
-    /// They are incomplete if they exhaust `remaining`.
+    /// The keys of a lease as last flushed, in order; nil if it has ended. Their index has no history, so this takes
+    /// one transaction. They are incomplete if they exhaust `remaining`.
     package func flushedKeys(ofLease id: Int64, remaining: inout RangeLimit) throws(StorageError) -> [[UInt8]]? {
         try endRead()
         _ = try begin(reaching: 0)
@@ -154,7 +162,8 @@ extension RevisionReader {
     }
 }
 
-/// `@unchecked Sendable`: a cursor has one owner at a time. The caller of a step uses only its constants until the page arrives.
+/// `@unchecked Sendable`: a cursor has one owner at a time. The caller of a step uses only its constants until the page
+/// arrives.
 extension ReadCursor: @unchecked Sendable {}
 
 /// A catch-up query of unsynced watchers, as far as its changes are flushed.

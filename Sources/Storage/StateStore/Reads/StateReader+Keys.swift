@@ -14,7 +14,7 @@ package struct KeyPage {
     package init(keys: [(key: [UInt8], state: KeyState?)] = [], next: [UInt8]? = nil) {
         self.keys = keys
         self.next = next
-     }
+    }
 
     /// Returns false if the page is full, so that the key starts the next one.
     fileprivate mutating func add(_ key: [UInt8], _ state: KeyState, _ limit: PageLimit) -> Bool {
@@ -38,7 +38,9 @@ extension StateReader {
             let offset = try connection.integer("SELECT ttl_clock_offset FROM state") ?? 0
             let cursor = try PathCursor(self, from: selection.range.start)
             while let (path, node) = try cursor.next(), selection.range.contains(path) {
-                if selection.contains(path), !page.add(path, KeyState(node).with(ttlClockOffset: offset), limit) { break }
+                if selection.contains(path), !page.add(path, KeyState(node).with(ttlClockOffset: offset), limit) {
+                    break
+                }
             }
         case .v3:
             let cursor = try mvcc.makeCursor(selection.range, withValues: withValues, withDeleted: false)
@@ -51,8 +53,8 @@ extension StateReader {
 
 /// Reads v2 nodes in the byte order of their whole paths.
 ///
-/// The table is ordered by parent and name, which differs: `/a-b` lies between `/a` and `/a/b`. The cursor therefore merges the
-/// directories that it has entered and not finished.
+/// The table is ordered by parent and name, which differs: `/a-b` lies between `/a` and `/a/b`. The cursor therefore
+/// merges the directories that it has entered and not finished.
 private final class PathCursor {
     private typealias Head = (directory: [UInt8], path: [UInt8], node: TreeNode)
     private static let slash = UInt8(ascii: "/")
@@ -74,7 +76,9 @@ private final class PathCursor {
     }
 
     func next() throws(StorageError) -> (path: [UInt8], node: TreeNode)? {
-        guard let first = heads.indices.min(by: { heads[$0].path.compareBytes(to: heads[$1].path) < 0 }) else { return nil }
+        guard let first = heads.indices.min(by: { heads[$0].path.compareBytes(to: heads[$1].path) < 0 }) else {
+            return nil
+        }
         let head = heads.remove(at: first)
         try enter(head.directory, from: head.path[(head.directory.count + 1)...] + [0])
         if head.node.isDirectory { try enter(head.path, from: []) }

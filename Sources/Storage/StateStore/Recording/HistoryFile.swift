@@ -55,8 +55,8 @@ package struct HistoryFile: Hashable, Sendable {
         guard self.name == name else { return nil }
     }
 
-    /// Recognizes a file that is encrypted or in another format, such as `log-….db.gz`. Returns nil for unfinished copies and for
-    /// files that were set aside.
+    /// Recognizes a file that is encrypted or in another format, such as `log-….db.gz`. Returns nil for unfinished
+    /// copies and for files that were set aside.
     package init?(extendedName name: String) {
         guard let suffix = name.firstRange(of: ".db."), !name.hasSuffix(".db.zst"),
             ![".partial", ".rejected", ".corrupt", "-journal"].contains(where: name.hasSuffix)
@@ -80,7 +80,9 @@ package struct HistoryFile: Hashable, Sendable {
     }
 
     package var name: String {
-        func padded(_ index: UInt64) -> String { String(repeating: "0", count: max(0, 16 - "\(index)".count)) + "\(index)" }
+        func padded(_ index: UInt64) -> String {
+            String(repeating: "0", count: max(0, 16 - "\(index)".count)) + "\(index)"
+        }
         let prefix = prefix.map { "\($0)." } ?? ""
         let suffix = "-\(member).db" + (isCompressed ? ".zst" : "")
         return switch kind {

@@ -5,12 +5,12 @@ import Synchronization
 
 /// Records the entries of each flush, and what they changed, in the open segment of a history directory.
 ///
-/// The segment is synced before the state database commits the same entries. After any crash the history therefore reaches at
-/// least as far as the state, and replaying the log overlaps it. No error is passed on: the history gets a gap instead, and the
-/// flush continues.
+/// The segment is synced before the state database commits the same entries. After any crash the history therefore
+/// reaches at least as far as the state, and replaying the log overlaps it. No error is passed on: the history gets a
+/// gap instead, and the flush continues.
 ///
-/// Thread-safe, but a call may wait for a flush, so the event loop must not make one. `@unchecked Sendable`: `lock` guards all
-/// variables.
+/// Thread-safe, but a call may wait for a flush, so the event loop must not make one. `@unchecked Sendable`: `lock`
+/// guards all variables.
 package final class HistoryWriter: @unchecked Sendable {
     /// The result of the flushes so far, for the archiver.
     package struct Progress: Sendable {
@@ -110,13 +110,14 @@ package final class HistoryWriter: @unchecked Sendable {
                 try appendToAnySegment(buffer, start, end, stored)
                 let header = segment.map {
                     SegmentHeader(
-                        file: $0.file, timeline: Timeline(cluster: identity.cluster, number: $0.writer.timeline), start: $0.start,
+                        file: $0.file, timeline: Timeline(cluster: identity.cluster, number: $0.writer.timeline),
+                        start: $0.start,
                         end: end, maxTime: end.position.time)
                 }
                 shared.withLock {
                     $0.open = header
                     $0.unrecorded = nil
-                 }
+                }
             } catch {
                 closeConnection()
                 shared.withLock {

@@ -20,8 +20,8 @@ package enum EntryOutcome: UInt8, Sendable {
     }
 }
 
-/// The data that the history needs from the apply thread beyond the write buffer. Previous values that the apply thread has not loaded are
-/// read during the flush, while the state database still has them.
+/// The data that the history needs from the apply thread beyond the write buffer. Previous values that the apply thread
+/// has not loaded are read during the flush, while the state database still has them.
 struct Recording: Sendable {
     struct Entry: Sendable {
         let entry: LogEntry
@@ -54,10 +54,14 @@ struct Recording: Sendable {
         bytes += 100 + (before?.value.count ?? 0) + (after == nil ? path.bytes.count : 0)
     }
 
-    mutating func addStoredSubtree(removal: Int) { nodes.append(.storedSubtree(removal: removal, keysIndex: keysIndex)) }
+    mutating func addStoredSubtree(removal: Int) {
+        nodes.append(.storedSubtree(removal: removal, keysIndex: keysIndex))
+    }
 
     /// - Parameter changes: The v3 changes of the write buffer so far.
-    mutating func add(_ entry: LogEntry, _ outcome: AppliedOutcome, revision: Int64, keysIndex: UInt64, changes: [MVCCChange]) {
+    mutating func add(
+        _ entry: LogEntry, _ outcome: AppliedOutcome, revision: Int64, keysIndex: UInt64, changes: [MVCCChange]
+    ) {
         let recorded = Entry(
             entry: entry, outcome: EntryOutcome(outcome), action: Recording.action(entry, outcome), revision: revision,
             keysIndex: keysIndex, nodesEnd: nodes.count, changesEnd: changes.count)

@@ -31,13 +31,13 @@ package final class SegmentWriter {
     private var values = SegmentValues()
     private var hasKeyIndex = false
 
-    /// A segment that starts with a flush of this size gets large pages. A value of 2 KB fills a default page alone. Updates of
-    /// that size ran at 74 % of the rate without history, and run at 93 % with large pages.
+    /// A segment that starts with a flush of this size gets large pages. A value of 2 KB fills a default page alone.
+    /// Updates of that size ran at 74 % of the rate without history, and run at 93 % with large pages.
     static let largeFlushBytes = 1 << 20
     private static let largeFlushDeletions = 10_000
     private static let largePageBytes = 64 << 10
-    /// With large pages, a commit writes about 600 KB more than its rows. One small flush may be the end of a burst, or one that
-    /// was asked for; the next starts a new segment.
+    /// With large pages, a commit writes about 600 KB more than its rows. One small flush may be the end of a burst, or
+    /// one that was asked for; the next starts a new segment.
     private static let smallFlushBytes = 256 << 10
     /// Bounds the memory of `values`, and of sorting the keys when the segment is closed.
     private static let maxChanges: Int64 = 250_000
@@ -48,8 +48,8 @@ package final class SegmentWriter {
         buffer.totalBytes >= largeFlushBytes || buffer.largeDeletionKeys >= largeFlushDeletions
     }
 
-    /// False if a new segment is cheaper. Small pages are poorly filled under load; without load, each commit writes several large
-    /// pages twice. A key index would be updated at random places.
+    /// False if a new segment is cheaper. Small pages are poorly filled under load; without load, each commit writes
+    /// several large pages twice. A key index would be updated at random places.
     func isSuitable(for buffer: WriteBuffer) -> Bool {
         // A segment is never migrated.
         guard buffer.state.format == format else { return false }
@@ -102,7 +102,9 @@ package final class SegmentWriter {
     /// - Parameters:
     ///   - stored: The state before the buffer.
     ///   - maxBytes: Throws `diskFull` once the rows exceed this size.
-    package func append(_ buffer: WriteBuffer, end newEnd: StateMark, stored: StateReader, maxBytes: Int) throws(StorageError) {
+    package func append(_ buffer: WriteBuffer, end newEnd: StateMark, stored: StateReader, maxBytes: Int)
+        throws(StorageError)
+    {
         // The cached pages lack their checksums. They must not reach the journal, which a sqlite3 shell may roll back.
         connection.releaseCacheMemory()
         allowance = maxBytes
@@ -137,7 +139,7 @@ package final class SegmentWriter {
             if payload.time != 0 {
                 earliest = min(earliest, payload.time)
                 latest = max(latest, payload.time)
-             }
+            }
             if payload.kind == EntryKind.clock.rawValue { steps += 1 }
         }
     }
@@ -154,19 +156,26 @@ package final class SegmentWriter {
             while nextTombstone < revisions.tombstones.count {
                 let tombstone = revisions.tombstones[nextTombstone]
                 guard tombstone.offset <= offset, tombstone.deletion.revision <= entry.revision else { return }
-                try revisions.visitKeys(ofTombstone: nextTombstone, stored: stored) { (state, cached) throws(StorageError) in
-                    try put(tombstone.change(of: KeyBytes(state.key), previous: cached.change), of: entry, in: revisions, stored)
+                try revisions.visitKeys(ofTombstone: nextTombstone, stored: stored) {
+                    (state, cached) throws(StorageError) in
+                    try put(
+                        tombstone.change(of: KeyBytes(state.key), previous: cached.change), of: entry, in: revisions,
+                        stored)
                 }
                 nextTombstone += 1
             }
         }
-        if !revisions.tombstones.isEmpty, buffer.largeDeletionKeys >= Self.largeFlushDeletions { try prepareForLargeDeletion() }
+        if !revisions.tombstones.isEmpty, buffer.largeDeletionKeys >= Self.largeFlushDeletions {
+            try prepareForLargeDeletion()
+        }
         insertEntry.expect(recording.entries.count)
         // Large deletions add further rows.
         let nodes = recording.nodes.count { if case .node = $0 { true } else { false } }
         insertChange.expect(nodes + (recording.entries.last?.changesEnd ?? 0))
         for entry in recording.entries {
-            for offset in nodesStart..<entry.nodesEnd { try put(recording.nodes[offset], of: entry, in: buffer, stored) }
+            for offset in nodesStart..<entry.nodesEnd {
+                try put(recording.nodes[offset], of: entry, in: buffer, stored)
+            }
             for offset in changesStart..<entry.changesEnd {
                 try putTombstones(before: offset, of: entry)
                 let number = revisions.number(at: offset, after: revisions.tombstones[..<nextTombstone].last)
@@ -183,14 +192,17 @@ package final class SegmentWriter {
         return times
     }
 
-    /// Creates the key index now: built afterwards, it would sort all deleted keys in memory, whereas they arrive in order.
+    /// Creates the key index now: built afterwards, it would sort all deleted keys in memory, whereas they arrive in
+    /// order.
     private func prepareForLargeDeletion() throws(StorageError) {
         guard !hasKeyIndex else { return }
         try connection.execute(SegmentWriter.keyIndexSQL)
         hasKeyIndex = true
     }
 
-    private func put(_ change: Recording.NodeChange, of entry: Recording.Entry, in buffer: WriteBuffer, _ stored: StateReader)
+    private func put(
+        _ change: Recording.NodeChange, of entry: Recording.Entry, in buffer: WriteBuffer, _ stored: StateReader
+    )
         throws(StorageError)
     {
         func version(_ node: TreeNode) -> SegmentValues.Version {
@@ -205,14 +217,17 @@ package final class SegmentWriter {
             let removal = buffer.deferredRemovals[offset]
             try stored.visitSubtree(removal.path) { (path, node) throws(StorageError) in
                 guard removal.includes(path) else { return }
-                try put(.v2, path.bytes, entry.action, Int64(clamping: keysIndex), of: entry, before: version(node), after: nil)
+                try put(
+                    .v2, path.bytes, entry.action, Int64(clamping: keysIndex), of: entry, before: version(node),
+                    after: nil)
             }
         }
     }
 
     /// - Parameter number: Its MVCC change number. Nothing refers to a deletion, which therefore needs none.
     private func put(
-        _ change: MVCCChange, number: Int64 = 0, of entry: Recording.Entry, in buffer: MVCCWriteBuffer, _ stored: StateReader
+        _ change: MVCCChange, number: Int64 = 0, of entry: Recording.Entry, in buffer: MVCCWriteBuffer,
+        _ stored: StateReader
     )
         throws(StorageError)
     {
@@ -224,7 +239,8 @@ package final class SegmentWriter {
                 }
             guard let previous else {
                 throw .corrupted(
-                    file: stored.connection.path, location: "table revisions", reason: "change \(change.previous) is missing")
+                    file: stored.connection.path, location: "table revisions",
+                    reason: "change \(change.previous) is missing")
             }
             before = SegmentValues.Version(number: change.previous, state: KeyState(previous))
         }
@@ -263,7 +279,8 @@ package final class SegmentWriter {
         try insertChange.insert()
     }
 
-    private func bind(_ state: KeyState?, of space: KeySpace, to row: Statement, from first: Int32) throws(StorageError) {
+    private func bind(_ state: KeyState?, of space: KeySpace, to row: Statement, from first: Int32) throws(StorageError)
+    {
         guard let state else {
             for position in first..<first + 4 { try row.bindNull(position) }
             return
@@ -309,7 +326,9 @@ package final class SegmentWriter {
 
     private func spend(_ count: Int) throws(StorageError) {
         allowance -= count
-        guard allowance >= 0 else { throw .diskFull("the changes of one flush exceed the space allowed for the history") }
+        guard allowance >= 0 else {
+            throw .diskFull("the changes of one flush exceed the space allowed for the history")
+        }
     }
 
     package static let keyIndexSQL = "CREATE INDEX changes_key ON changes(key, api)"
@@ -317,7 +336,8 @@ package final class SegmentWriter {
 
 /// Finds the values that an open segment already has, so that a change can refer to them instead of repeating them.
 struct SegmentValues {
-    /// A key's state, with a number that grows with each change in its key space: the MVCC change number, or the v2 index.
+    /// A key's state, with a number that grows with each change in its key space: the MVCC change number, or the v2
+    /// index.
     struct Version {
         let number: Int64
         let state: KeyState
@@ -353,7 +373,9 @@ struct SegmentValues {
     private static let maxReadAmplification = 256
 
     /// Chooses the places for the values of the row `change`, which the caller must then insert.
-    mutating func place(before: Version?, after: Version?, of key: [UInt8], in space: KeySpace, change: Int64, entry: LogEntry)
+    mutating func place(
+        before: Version?, after: Version?, of key: [UInt8], in space: KeySpace, change: Int64, entry: LogEntry
+    )
         -> (before: Place?, after: Place?)
     {
         let earlier = before.flatMap { find($0, in: space) }
@@ -366,24 +388,35 @@ struct SegmentValues {
         let isUnchanged = before.map { $0.state.value.compareBytes(to: value) == 0 } ?? false
         let holder = isUnchanged ? earlier ?? change : change
         if after.number > stored[space]?.last?.version ?? 0 {
-            stored[space, default: []].append(Stored(version: after.number, change: holder, sum: Self.sum(of: value, in: space)))
+            stored[space, default: []].append(
+                Stored(version: after.number, change: holder, sum: Self.sum(of: value, in: space)))
         }
-        return (isUnchanged ? .change(holder) : previous, holder == change ? place(value, of: key, in: entry) : .change(holder))
+        return (
+            isUnchanged ? .change(holder) : previous,
+            holder == change ? place(value, of: key, in: entry) : .change(holder)
+        )
     }
 
     private func find(_ version: Version, in space: KeySpace) -> Int64? {
         let all = stored[space] ?? []
-        guard let found = all.dropFirst(all.partitioningIndex { $0.version >= version.number }).first else { return nil }
-        return found.version == version.number && found.sum == Self.sum(of: version.state.value, in: space) ? found.change : nil
+        guard let found = all.dropFirst(all.partitioningIndex { $0.version >= version.number }).first else {
+            return nil
+        }
+        return found.version == version.number && found.sum == Self.sum(of: version.state.value, in: space)
+            ? found.change : nil
     }
 
-    private static func sum(of value: [UInt8], in space: KeySpace) -> UInt64 { space == .v2 ? StateHash.sum(of: value) : 0 }
+    private static func sum(of value: [UInt8], in space: KeySpace) -> UInt64 {
+        space == .v2 ? StateHash.sum(of: value) : 0
+    }
 
     private mutating func place(_ value: [UInt8], of key: [UInt8], in entry: LogEntry) -> Place {
         let options = entry.payload.options
         if value == entry.payload.value { return .entryValue }
         guard options.count / Self.maxReadAmplification <= value.count else { return .row(value) }
-        if transaction?.index != entry.index.value { transaction = (entry.index.value, MVCCCodec.valueRanges(in: entry.payload)) }
+        if transaction?.index != entry.index.value {
+            transaction = (entry.index.value, MVCCCodec.valueRanges(in: entry.payload))
+        }
         let range = transaction?.valueRanges[key]?.first { range in
             options[range].withUnsafeBytes { part in value.withUnsafeBytes { part.compareBytes(to: $0) == 0 } }
         }

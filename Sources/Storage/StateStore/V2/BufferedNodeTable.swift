@@ -38,8 +38,8 @@ package final class BufferedNodeTable: NodeTable {
     /// Whether either buffer clears a subtree. That is rare, so lookups can usually skip the check.
     private var clearsSubtrees = false
 
-    /// Removing a larger subtree leaves its stored nodes in the hash until the flush; see `WriteBuffer.deferredRemovals`. Nil
-    /// means no limit.
+    /// Removing a larger subtree leaves its stored nodes in the hash until the flush; see
+    /// `WriteBuffer.deferredRemovals`. Nil means no limit.
     private let maxHashedSubtreeNodes: Int?
 
     var isRecording = false
@@ -115,7 +115,8 @@ package final class BufferedNodeTable: NodeTable {
     /// Starts the record of an entry whose first v2 change gets `keysIndex`.
     func beginEntry(keysIndex: UInt64) { active.recording.keysIndex = keysIndex }
 
-    func record(_ entry: LogEntry, _ outcome: AppliedOutcome, revision: Int64, keysIndex: UInt64, changes: [MVCCChange]) {
+    func record(_ entry: LogEntry, _ outcome: AppliedOutcome, revision: Int64, keysIndex: UInt64, changes: [MVCCChange])
+    {
         active.recording.add(entry, outcome, revision: revision, keysIndex: keysIndex, changes: changes)
     }
 
@@ -212,8 +213,11 @@ package final class BufferedNodeTable: NodeTable {
         for row in try reader.due(from: expiredBefore, to: time) where isUntouched(row.path) { due.append(row) }
         var seen = Set<TreePath>()
         for buffer in [active, frozen].compactMap({ $0 }) {
-            for (path, bufferedExpiration) in buffer.expiring where bufferedExpiration <= time && seen.insert(path).inserted {
-                if let expiration = try node(at: path)?.expiration, expiration <= time { due.append((path, expiration)) }
+            for (path, bufferedExpiration) in buffer.expiring
+            where bufferedExpiration <= time && seen.insert(path).inserted {
+                if let expiration = try node(at: path)?.expiration, expiration <= time {
+                    due.append((path, expiration))
+                }
             }
         }
         due.sort { ($0.expiration, $0.path) < ($1.expiration, $1.path) }
@@ -230,20 +234,25 @@ package final class BufferedNodeTable: NodeTable {
         for buffer in [active, frozen].compactMap({ $0 }) {
             for (path, bufferedExpiration) in buffer.expiring
             where bufferedExpiration >= expiredBefore && bufferedExpiration < earliest ?? .max {
-                if let expiration = try node(at: path)?.expiration { earliest = min(earliest ?? expiration, expiration) }
+                if let expiration = try node(at: path)?.expiration {
+                    earliest = min(earliest ?? expiration, expiration)
+                }
             }
         }
         return earliest
     }
 
-    /// The latest time, at most `time`, by which roughly `count` nodes expire. Nodes with the same timestamp are not split. The
-    /// batch is smaller if values are large, and may be empty if TTLs were extended. Cheap regardless of how many nodes are due.
+    /// The latest time, at most `time`, by which roughly `count` nodes expire. Nodes with the same timestamp are not
+    /// split. The batch is smaller if values are large, and may be empty if TTLs were extended. Cheap regardless of how
+    /// many nodes are due.
     package func endOfExpiryBatch(_ count: Int, upTo time: Int64) throws(StorageError) -> Int64 {
         var end = min(time, try reader.expiration(number: count, from: expiredBefore) ?? time)
         var expirations: [Int64] = []
         for buffer in [active, frozen].compactMap({ $0 }) {
-            for (_, bufferedExpiration) in buffer.expiring where bufferedExpiration >= expiredBefore && bufferedExpiration <= end
-            { expirations.append(bufferedExpiration) }
+            for (_, bufferedExpiration) in buffer.expiring
+            where bufferedExpiration >= expiredBefore && bufferedExpiration <= end {
+                expirations.append(bufferedExpiration)
+            }
         }
         if expirations.count > count { end = expirations.sorted()[count - 1] }
         var bytes = 0

@@ -2,11 +2,11 @@ import DequeModule
 import StorageFiles
 import V2Store
 
-/// The window of v2 events that are retained for watches with a `waitIndex`. It is limited by count and by size, but the size
-/// limit never evicts the newest event.
+/// The window of v2 events that are retained for watches with a `waitIndex`. It is limited by count and by size, but
+/// the size limit never evicts the newest event.
 ///
-/// The window depends only on the events, not on flushes or restarts, so members with the same limits give a watch the same
-/// response.
+/// The window depends only on the events, not on flushes or restarts, so members with the same limits give a watch the
+/// same response.
 package struct EventWindow: Sendable {
     /// Set by `--v2-max-events`.
     package let maxEvents: Int
@@ -20,8 +20,9 @@ package struct EventWindow: Sendable {
     /// An event holds a value and the previous one, so few events with large values fit.
     package static let defaultMaxBytes = 128 << 20
 
-    /// The size limit under a quota, where 0 means no quota. Events keep the values of deleted keys, and only newer events evict
-    /// them. A history that could fill the quota would leave a store that rejects writes with no way to free space.
+    /// The size limit under a quota, where 0 means no quota. Events keep the values of deleted keys, and only newer
+    /// events evict them. A history that could fill the quota would leave a store that rejects writes with no way to
+    /// free space.
     package static func byteLimit(quota: UInt64) -> Int {
         quota == 0 ? defaultMaxBytes : min(defaultMaxBytes, Int(clamping: quota / 4))
     }
@@ -47,16 +48,19 @@ package struct EventWindow: Sendable {
 }
 
 extension Event {
-    /// The event's size in the window. Based on the stored columns, so that `StateReader.eventWindow` can compute it without
-    /// decoding a row.
-    var windowBytes: Int { path.bytes.count + node.value.count + (previous?.value.count ?? 0) + Event.windowOverheadBytes }
+    /// The event's size in the window. Based on the stored columns, so that `StateReader.eventWindow` can compute it
+    /// without decoding a row.
+    var windowBytes: Int {
+        path.bytes.count + node.value.count + (previous?.value.count ?? 0) + Event.windowOverheadBytes
+    }
 
     static let windowOverheadBytes = 100
 }
 
 extension StateReader {
     /// The window over the stored events, for a v2 store at `keysIndex`.
-    package func eventWindow(maxEvents: Int, maxBytes: Int = EventWindow.defaultMaxBytes, keysIndex: UInt64) throws(StorageError)
+    package func eventWindow(maxEvents: Int, maxBytes: Int = EventWindow.defaultMaxBytes, keysIndex: UInt64)
+        throws(StorageError)
         -> EventWindow
     {
         var sizes: [Int] = []

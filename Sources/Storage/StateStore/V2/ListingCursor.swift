@@ -2,11 +2,11 @@ import SQLite
 import StorageFiles
 import V2Store
 
-/// Streams a directory listing directly from the state database, in the order of `KeyTree.get`: each directory before its
-/// contents, and siblings in byte order of their names. Hidden nodes and their descendants are skipped.
+/// Streams a directory listing directly from the state database, in the order of `KeyTree.get`: each directory before
+/// its contents, and siblings in byte order of their names. Hidden nodes and their descendants are skipped.
 ///
-/// Memory use is one row plus one position per directory level, regardless of the size of the tree. Confined to the thread of its
-/// reader, which must have a read transaction open.
+/// Memory use is one row plus one position per directory level, regardless of the size of the tree. Confined to the
+/// thread of its reader, which must have a read transaction open.
 package final class ListingCursor {
     private struct Level {
         let directory: TreePath
@@ -65,7 +65,8 @@ extension StateReader {
 
     /// - Precondition: The reader has a read transaction open, so that the cursor sees one snapshot.
     package func makeListingCursor(_ directory: TreePath, recursive: Bool) throws(StorageError) -> ListingCursor {
-        let rows = try connection.prepare("SELECT \(nodeColumns), name FROM nodes WHERE parent = ? AND name > ? ORDER BY name")
+        let rows = try connection.prepare(
+            "SELECT \(nodeColumns), name FROM nodes WHERE parent = ? AND name > ? ORDER BY name")
         return ListingCursor(directory, recursive: recursive, rows: rows, reader: self)
     }
 }

@@ -4,8 +4,8 @@ import V2Store
 
 /// Stores each long v2 value once, in the `change_values` table, keyed by the index of the change that wrote it.
 ///
-/// Nodes are ordered by path, so each change dirties a random page; the smaller the rows, the more changes share a page. Values
-/// are appended instead, and fill their pages. A node and its events refer to the value by index.
+/// Nodes are ordered by path, so each change dirties a random page; the smaller the rows, the more changes share a
+/// page. Values are appended instead, and fill their pages. A node and its events refer to the value by index.
 ///
 /// Up to three rows refer to a value, and it is deleted with the last of them:
 ///
@@ -13,13 +13,14 @@ import V2Store
 ///     its event                    until the event leaves the history
 ///     the event that replaced it   until that event leaves the history, which is later
 ///
-/// So an overwritten or deleted value is released with the event that replaced it. A node that is deleted with its directory has
-/// no such event; its value is listed in `event_only_values` until its own event leaves the history.
+/// So an overwritten or deleted value is released with the event that replaced it. A node that is deleted with its
+/// directory has no such event; its value is listed in `event_only_values` until its own event leaves the history.
 ///
-/// An instance is the write side, confined to its connection's thread. Call its methods within a flush transaction, in the order
-/// in which they are declared.
+/// An instance is the write side, confined to its connection's thread. Call its methods within a flush transaction, in
+/// the order in which they are declared.
 package struct ValueLog {
-    /// Longer values go to the value log. Short ones would take more space there, and cost listings an extra lookup each.
+    /// Longer values go to the value log. Short ones would take more space there, and cost listings an extra lookup
+    /// each.
     static let maxInlineBytes = 128
 
     static func isLong(_ value: [UInt8]) -> Bool { value.count > maxInlineBytes }
@@ -53,7 +54,8 @@ package struct ValueLog {
                 SELECT previous_value_index FROM events WHERE "index" < ? AND previous_value_index IS NOT NULL)
             """)
         deletePast = try connection.prepare(
-            "DELETE FROM change_values WHERE \"index\" IN (SELECT \"index\" FROM event_only_values WHERE \"index\" < ?)")
+            "DELETE FROM change_values WHERE \"index\" IN (SELECT \"index\" FROM event_only_values WHERE \"index\" < ?)"
+        )
         trimPast = try connection.prepare("DELETE FROM event_only_values WHERE \"index\" < ?")
         hasAny = try connection.integer("SELECT 1 FROM change_values LIMIT 1") != nil
     }
@@ -84,12 +86,15 @@ package struct ValueLog {
         }
     }
 
-    /// Call before writing a node's row, or with nil before deleting it. Returns its `value_index`; nil if the value is inline.
+    /// Call before writing a node's row, or with nil before deleting it. Returns its `value_index`; nil if the value is
+    /// inline.
     mutating func put(_ node: TreeNode?, parent: ArraySlice<UInt8>, name: ArraySlice<UInt8>, _ references: References)
         throws(StorageError) -> Int64?
     {
         let new = node.flatMap { ValueLog.isLong($0.value) ? $0.modified : nil }
-        if let old = try index(parent: parent, name: name), old != new, !references.previous.contains(old) { try remove(old) }
+        if let old = try index(parent: parent, name: name), old != new, !references.previous.contains(old) {
+            try remove(old)
+        }
         guard let node else { return nil }
         return try put(new: node)
     }
@@ -101,9 +106,11 @@ package struct ValueLog {
         return Int64(bitPattern: node.modified)
     }
 
-    /// Call before writing an event's row, after the buffer's nodes. Returns its `value_index` and `previous_value_index`; nil
-    /// for an inline value.
-    mutating func put(_ event: Event, _ references: References) throws(StorageError) -> (value: Int64?, previous: Int64?) {
+    /// Call before writing an event's row, after the buffer's nodes. Returns its `value_index` and
+    /// `previous_value_index`; nil for an inline value.
+    mutating func put(_ event: Event, _ references: References) throws(StorageError) -> (
+        value: Int64?, previous: Int64?
+    ) {
         var indexes: (value: Int64?, previous: Int64?) = (nil, nil)
         if ValueLog.isLong(event.node.value) {
             // If the value was not stored yet, no node refers to it any more.
@@ -165,8 +172,8 @@ package struct ValueLog {
 // MARK: Reading
 
 extension ValueLog {
-    /// SQL for a value that is inline in `column`, or in the value log under `column_index`. It is NULL if the value log lacks
-    /// the row.
+    /// SQL for a value that is inline in `column`, or in the value log under `column_index`. It is NULL if the value
+    /// log lacks the row.
     static func expression(_ column: String) -> String {
         """
         CASE WHEN \(column)_index IS NULL THEN \(column)
@@ -186,7 +193,8 @@ extension ValueLog {
         """
 
     /// Describes the first mismatch between the value log and the references of nodes and events; nil if there is none.
-    package static func findProblem(_ reader: StateReader, tolerating leftovers: Leftovers? = nil) throws(StorageError) -> String?
+    package static func findProblem(_ reader: StateReader, tolerating leftovers: Leftovers? = nil) throws(StorageError)
+        -> String?
     {
         let row = try reader.integers(
             """

@@ -22,7 +22,8 @@ package enum BackupFile {
     }
 
     /// Makes a backup from the state database alone, for when the log is unreadable. It may lack the latest changes.
-    package static func make(ofStateIn directory: DataDirectory, to path: String, progress: ProgressReport?) throws(StorageError)
+    package static func make(ofStateIn directory: DataDirectory, to path: String, progress: ProgressReport?)
+        throws(StorageError)
         -> CopyManifest
     {
         guard !FileOperations.exists(directory.stateDatabase + ".incoming") else {
@@ -35,7 +36,9 @@ package enum BackupFile {
             try directory.requireOwnLog()
             return try LogContents(try Connection(directory.log, as: .immutable)).identity
         }()
-        return try write(to: path, identity: identity ?? Identity(member: .none, cluster: ClusterID(0), origin: "unknown")) {
+        return try write(
+            to: path, identity: identity ?? Identity(member: .none, cluster: ClusterID(0), origin: "unknown")
+        ) {
             (partial: String) throws(StorageError) in
             progress?("copying the state database", 0, nil)
             defer { progress?("verifying the backup", 0, nil) }
@@ -49,7 +52,9 @@ package enum BackupFile {
     package static func make(to path: String, identity: Identity, _ fill: (StateImport) throws(StorageError) -> Void)
         throws(StorageError) -> CopyManifest
     {
-        try write(to: path, identity: identity) { (partial: String) throws(StorageError) in try fill(StateImport(partial)) }
+        try write(to: path, identity: identity) { (partial: String) throws(StorageError) in
+            try fill(StateImport(partial))
+        }
     }
 
     /// Makes a backup of the state database that `makeCopy` builds, as one file without a WAL, at the path it is given.
@@ -71,7 +76,8 @@ package enum BackupFile {
     package static func publish(_ staged: StagedFile, stateHash: String? = nil) throws(StorageError) -> CopyManifest {
         let manifest = try verify(staged.path)
         guard stateHash == nil || stateHash == manifest.stateHash else {
-            throw .corrupted(file: staged.path, location: "backup.state_hash", reason: "the server announced \(stateHash ?? "")")
+            throw .corrupted(
+                file: staged.path, location: "backup.state_hash", reason: "the server announced \(stateHash ?? "")")
         }
         try seal(staged.path)
         Failpoint.hit("backup.before-rename")
@@ -79,7 +85,8 @@ package enum BackupFile {
         return manifest
     }
 
-    /// Makes a private, trusted copy read-only for other programs, whose `ANALYZE` or `VACUUM` would void its page checksums.
+    /// Makes a private, trusted copy read-only for other programs, whose `ANALYZE` or `VACUUM` would void its page
+    /// checksums.
     private static func seal(_ path: String) throws(StorageError) {
         let file = try Connection(path, as: .scratch)
         defer { file.close() }
@@ -87,7 +94,8 @@ package enum BackupFile {
     }
 
     /// Reads the manifest and verifies the file against it: SQLite's structure, the schema and the state hash.
-    package static func verify(_ path: String, _ cancellation: CancellationToken = CancellationToken()) throws(StorageError)
+    package static func verify(_ path: String, _ cancellation: CancellationToken = CancellationToken())
+        throws(StorageError)
         -> CopyManifest
     {
         let connection = try open(path, cancellation)
@@ -96,7 +104,9 @@ package enum BackupFile {
     }
 
     /// Reads the manifest, the `state` row and the timeline number, without verifying the keys.
-    package static func readMetadata(_ path: String) throws(StorageError) -> (CopyManifest, StateMetadata, timeline: UInt32) {
+    package static func readMetadata(_ path: String) throws(StorageError) -> (
+        CopyManifest, StateMetadata, timeline: UInt32
+    ) {
         let connection = try open(path, CancellationToken())
         defer { connection.close() }
         let reader = try StateReader(connection)
@@ -119,7 +129,8 @@ package enum BackupFile {
         package var identity: Identity
         /// All members of the new cluster. Each restores its own directory from the same backup.
         package var members: [Member]
-        /// Added to the v2 index and the revision, to put them above any value that clients of the old cluster may have seen.
+        /// Added to the v2 index and the revision, to put them above any value that clients of the old cluster may have
+        /// seen.
         package var indexesSkipped: UInt64
         /// Compacts the v3 history up to the new revision.
         package var marksCompacted = false
@@ -147,8 +158,8 @@ package enum BackupFile {
 
     /// Makes a directory that has only a state database, as one file without a WAL, a member of a new cluster.
     ///
-    /// The keys, the v3 history, the v2 index, and the log's index and term continue. The v2 event history is dropped, so that a
-    /// watcher of the old cluster gets an "index cleared" error instead of waiting forever.
+    /// The keys, the v3 history, the v2 index, and the log's index and term continue. The v2 event history is dropped,
+    /// so that a watcher of the old cluster gets an "index cleared" error instead of waiting forever.
     ///
     /// - Parameter source: Names the origin of the state in errors.
     /// - Returns: The state from which the new cluster starts.
@@ -201,14 +212,18 @@ package enum BackupFile {
     ///
     /// - Parameter isTemporary: Whether `file` is a private copy, which is moved if it is on the same file system.
     package static func unpack(
-        _ file: String, to path: String, isTemporary: Bool = false, _ cancellation: CancellationToken = CancellationToken()
+        _ file: String, to path: String, isTemporary: Bool = false,
+        _ cancellation: CancellationToken = CancellationToken()
     ) throws(StorageError) -> CopyManifest {
         try FileOperations.requireFile(file, followLinks: true)
-        // Like a copy, the new name is synced only when the caller publishes the result. A rename fails across file systems.
+        // Like a copy, the new name is synced only when the caller publishes the result. A rename fails across file
+        // systems.
         let isMoved = isTemporary && (FileSystem.simulated?.rename(file, path) ?? (rename(file, path) == 0))
         if !isMoved { try FileOperations.copy(file, to: path) }
         // Verify the copy, because the original could be modified concurrently.
-        let manifest = try reportingErrors(file, inPlaceOf: path) { () throws(StorageError) in try verify(path, cancellation) }
+        let manifest = try reportingErrors(file, inPlaceOf: path) { () throws(StorageError) in
+            try verify(path, cancellation)
+        }
         do {
             let database = try Connection(path, as: .scratch)
             defer { database.close() }
@@ -219,8 +234,8 @@ package enum BackupFile {
         return manifest
     }
 
-    /// The state hash covers the value that a read returns, but not a redundant second value, which `etcliteutl verify` would
-    /// report.
+    /// The state hash covers the value that a read returns, but not a redundant second value, which `etcliteutl verify`
+    /// would report.
     private static func requireConsistentValues(in database: String, from file: String) throws(StorageError) {
         let reader = try StateReader(path: database, as: .immutable)
         defer { reader.close() }

@@ -1,17 +1,24 @@
 import SQLite
 import StorageFiles
 
-/// Converts a backup of etclite 1.0.0-rc.1 into one of the first released format. Nothing else reads the files of that version.
+/// Converts a backup of etclite 1.0.0-rc.1 into one of the first released format. Nothing else reads the files of that
+/// version.
 ///
-/// The rows are the same. Such a file has other views, other names for two tables, another schema number, and no application ID.
+/// The rows are the same. Such a file has other views, other names for two tables, another schema number, and no
+/// application ID.
 package enum ReleaseCandidateBackup {
     private static let schemaNumber = 18
-    private static let views = ["keys", "history", "rights", "v3_keys", "v3_history", "v3_leases", "v3_compaction", "v3_rights"]
-    private static let renamedTables = ["v2_permissions": "\"v2_role_permissions\"", "v3_permissions": "\"v3_role_permissions\""]
+    private static let views = [
+        "keys", "history", "rights", "v3_keys", "v3_history", "v3_leases", "v3_compaction", "v3_rights",
+    ]
+    private static let renamedTables = [
+        "v2_permissions": "\"v2_role_permissions\"", "v3_permissions": "\"v3_role_permissions\"",
+    ]
 
     /// Whether the file is a backup without an application ID. Nothing in the file runs.
     package static func isOne(_ path: String) -> Bool {
-        guard (try? FileOperations.requireFile(path, followLinks: true)) != nil, let file = try? Connection(path, as: .immutable)
+        guard (try? FileOperations.requireFile(path, followLinks: true)) != nil,
+            let file = try? Connection(path, as: .immutable)
         else { return false }
         defer { file.close() }
         let hasManifest = (try? SchemaObject.all(in: file))?.contains { $0.label == "table backup" } ?? false
@@ -41,7 +48,8 @@ package enum ReleaseCandidateBackup {
         try database.execute("PRAGMA application_id = \(initial.applicationID)")
     }
 
-    /// Ensures that the conversion runs no SQL of the file's own. The views are dropped unread, so their definitions do not matter.
+    /// Ensures that the conversion runs no SQL of the file's own. The views are dropped unread, so their definitions do
+    /// not matter.
     private static func requireSchema(_ database: Connection, tables: String) throws(StorageError) {
         let sql = renamedTables.reduce(tables) { $0.replacing($1.value, with: $1.key) } + ManifestDatabase.manifestSQL
         let difference = try Schema.compare(database, [Migration(number: schemaNumber, title: "1.0.0-rc.1", sql: sql)])

@@ -7,8 +7,8 @@ import StorageFiles
 
 /// A data directory opened read-only. A server may be running on it.
 ///
-/// Each database is read from its own snapshot. The state database is opened first, so its applied position lies within the log
-/// unless a server compacted five thousand entries in between.
+/// Each database is read from its own snapshot. The state database is opened first, so its applied position lies within
+/// the log unless a server compacted five thousand entries in between.
 package final class DirectoryReader {
     package let directory: DataDirectory
     package let log: LogContents
@@ -22,7 +22,8 @@ package final class DirectoryReader {
     package let hasStateDatabase: Bool
     package let maxV2Events: Int
 
-    /// - Parameter allowsShortLog: Accepts a log that ends before its end marker or the state database. The caller must report that.
+    /// - Parameter allowsShortLog: Accepts a log that ends before its end marker or the state database. The caller must
+    ///   report that.
     package convenience init(_ directory: DataDirectory, allowsShortLog: Bool = false) throws(StorageError) {
         let connection =
             FileOperations.kind(directory.stateDatabase) == nil
@@ -37,7 +38,8 @@ package final class DirectoryReader {
 
     /// `stateConnection` is nil if the state database is missing or must not be used.
     package init(
-        _ directory: DataDirectory, stateConnection: Connection?, logConnection: Connection, allowsShortLog: Bool = false
+        _ directory: DataDirectory, stateConnection: Connection?, logConnection: Connection,
+        allowsShortLog: Bool = false
     ) throws(StorageError) {
         self.directory = directory
         log = try LogContents(logConnection)
@@ -147,7 +149,8 @@ extension LogContents {
     /// Throws unless the log has every entry after `state`.
     package func requireCoverage(of state: StateMetadata, file: String) throws(StorageError) {
         try Verification.compare(
-            applied: state.applied, compactionPoint: compactionPoint.position, tail: verifiedTail(rows: 1).position, file: file,
+            applied: state.applied, compactionPoint: compactionPoint.position, tail: verifiedTail(rows: 1).position,
+            file: file,
             log: self)
     }
 }
@@ -155,13 +158,15 @@ extension LogContents {
 extension DataDirectory {
     /// The profile for opening a file of this directory read-only.
     ///
-    /// Reading a WAL requires its `-shm` file. Where that cannot be created, a database without a WAL can still be read.
+    /// Reading a WAL requires its `-shm` file. Where that cannot be created, a database without a WAL can still be
+    /// read.
     func readingProfile(_ file: String) -> ConnectionProfile {
         guard access(FileOperations.directoryOf(file), W_OK) != 0 else { return .reader }
         return (FileOperations.size(file + "-wal") ?? 0) == 0 ? .immutable : .reader
     }
 
-    /// Rejects a directory of an unknown format without writing to it, so that the program that wrote it can still open it.
+    /// Rejects a directory of an unknown format without writing to it, so that the program that wrote it can still open
+    /// it.
     package func requireSupportedFormat() throws(StorageError) {
         try Schema.requireKnownNumber(of: log, Schema.log)
         try Schema.requireKnownNumber(of: stateDatabase, Schema.state)
@@ -172,7 +177,8 @@ extension DataDirectory {
         if let problem = SQLiteLibrary.problem { throw .rejected(problem) }
         if file == log {
             guard !FileOperations.exists(WALDirectory(path: logDirectory).incomingLog) else {
-                throw .rejected("\(file) was being moved when the server crashed; start the server once to finish the move")
+                throw .rejected(
+                    "\(file) was being moved when the server crashed; start the server once to finish the move")
             }
             try requireOwnLog()
         }

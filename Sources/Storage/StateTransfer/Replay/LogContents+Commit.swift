@@ -7,9 +7,9 @@ import StorageFiles
 extension LogContents {
     /// The highest index that this member's databases prove to be committed. `Freshness` adds what its history proves.
     ///
-    /// Four facts count: the commit index in the hard state, the `CommitMarker`, the applied index of the state database, and a
-    /// configuration in which this member is the only voter. No other member can become leader then, so its log is final up to and
-    /// including the next configuration change (compare `RaftCore.maybeCommit`).
+    /// Four facts count: the commit index in the hard state, the `CommitMarker`, the applied index of the state
+    /// database, and a configuration in which this member is the only voter. No other member can become leader then, so
+    /// its log is final up to and including the next configuration change (compare `RaftCore.maybeCommit`).
     ///
     /// - Parameter stored: The stored state, read before this log was opened; nil if it is missing or unreadable.
     package func knownCommitIndex(stored: StoredState?) throws(StorageError) -> Index {
@@ -18,7 +18,9 @@ extension LogContents {
         let applied = stored?.state.applied.index ?? compactionPoint.position.index
         var known = max(hardState.commit, applied, CommitMarker.committedIndex(in: self))
         // The configuration at the compaction point is recorded only in the state database.
-        guard var configuration = stored?.configuration ?? (compactionPoint == .origin ? Configuration(voters: []) : nil) else {
+        guard
+            var configuration = stored?.configuration ?? (compactionPoint == .origin ? Configuration(voters: []) : nil)
+        else {
             return known
         }
         let last = try last()
@@ -58,8 +60,8 @@ package struct StoredState {
 
 /// The entries at the end of a log that are not known to be committed.
 ///
-/// The cluster may have committed and acknowledged them, or a later leader may have replaced them. Offline commands never apply
-/// them, and always report them.
+/// The cluster may have committed and acknowledged them, or a later leader may have replaced them. Offline commands
+/// never apply them, and always report them.
 package struct UncommittedTail: Equatable, Sendable, CustomStringConvertible {
     package let first: Index
     package let last: Index

@@ -19,12 +19,17 @@ package enum LogReplay {
     ) throws(StorageError) {
         let start = stateMachine.applied.index.value
         guard start < target.value else { return }
-        try log.visit(from: log.link(at: stateMachine.applied.index)) { (entry: LogEntry, _: UInt32) throws(StorageError) in
+        try log.visit(from: log.link(at: stateMachine.applied.index)) {
+            (entry: LogEntry, _: UInt32) throws(StorageError) in
             _ = try stateMachine.apply(entry)
-            if let store, stateMachine.bufferedChanges >= maxBufferedChanges || stateMachine.bufferedBytes >= maxBufferedBytes {
+            if let store,
+                stateMachine.bufferedChanges >= maxBufferedChanges || stateMachine.bufferedBytes >= maxBufferedBytes
+            {
                 try stateMachine.flush(to: store)
             }
-            if entry.index.value % 10_000 == 0 { progress?("applying the log", entry.index.value - start, target.value - start) }
+            if entry.index.value % 10_000 == 0 {
+                progress?("applying the log", entry.index.value - start, target.value - start)
+            }
             return entry.index < target
         }
         precondition(stateMachine.applied.index <= target, "replay: no entry after the target is applied")

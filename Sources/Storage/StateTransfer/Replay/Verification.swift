@@ -4,11 +4,11 @@ import SQLite
 import StateStore
 import StorageFiles
 
-/// The invariants between the Raft log and the state database, checked at every start in time independent of their size.
-/// `FullVerification` is the complete check.
+/// The invariants between the Raft log and the state database, checked at every start in time independent of their
+/// size. `FullVerification` is the complete check.
 package enum Verification {
-    /// Checks that the log covers the applied position and has the same term there. Later entries may be uncommitted; entries up
-    /// to that position must never be truncated.
+    /// Checks that the log covers the applied position and has the same term there. Later entries may be uncommitted;
+    /// entries up to that position must never be truncated.
     package static func quickCheck(log: LogStore, stateWriter: StateWriter) throws(StorageError) {
         try log.startMarkingEnd()
         try compare(
@@ -32,7 +32,8 @@ package enum Verification {
             throw .corrupted(
                 file: file, location: "table state, applied_index",
                 reason:
-                    "the state database ends at entry \(applied.index), but the log is compacted up to \(compactionPoint.index)")
+                    "the state database ends at entry \(applied.index), but the log is compacted up to \(compactionPoint.index)"
+            )
         }
         let term = try log.link(at: applied.index).position.term
         guard term == applied.term || applied.index == 0 else {

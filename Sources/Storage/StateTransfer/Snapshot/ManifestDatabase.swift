@@ -61,10 +61,12 @@ enum ManifestDatabase {
             }
             let difference = try Schema.compare(connection, Schema.state, allowing: ["table backup"])
             if let object = (difference.mismatched + difference.extra).first {
-                throw .corrupted(file: path, location: "the schema, \(object)", reason: "it is missing, modified or unexpected")
+                throw .corrupted(
+                    file: path, location: "the schema, \(object)", reason: "it is missing, modified or unexpected")
             }
             guard connection.hasPageChecksums else {
-                throw .corrupted(file: path, location: "the header", reason: "the file has no page checksums; use another copy")
+                throw .corrupted(
+                    file: path, location: "the header", reason: "the file has no page checksums; use another copy")
             }
             return connection
         } catch {
@@ -73,7 +75,8 @@ enum ManifestDatabase {
         }
     }
 
-    static func writeManifest(_ file: Connection, _ identity: Identity, logChecksum: UInt32? = nil) throws(StorageError) {
+    static func writeManifest(_ file: Connection, _ identity: Identity, logChecksum: UInt32? = nil) throws(StorageError)
+    {
         try file.execute(manifestSQL)
         let row = try file.prepare(
             """
@@ -98,7 +101,8 @@ enum ManifestDatabase {
             let cluster = ClusterID(hex: row.text(1)), row.integer(2) >= 0, row.integer(3) >= 0, row.integer(4) >= 0,
             let logChecksum = UInt32(exactly: row.integer(10))
         else {
-            throw .corrupted(file: connection.path, location: "table backup", reason: "it is empty, or a value is out of range")
+            throw .corrupted(
+                file: connection.path, location: "table backup", reason: "it is empty, or a value is out of range")
         }
         return CopyManifest(
             member: member, cluster: cluster,

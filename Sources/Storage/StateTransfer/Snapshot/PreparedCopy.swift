@@ -23,7 +23,8 @@ package struct PreparedCopy {
     private let partial: String
     private let cancellation: CancellationToken
 
-    /// Streams `frozen`. Without a frozen state it copies `database` to disk, holding `lock`; that holds back checkpoints.
+    /// Streams `frozen`. Without a frozen state it copies `database` to disk, holding `lock`; that holds back
+    /// checkpoints.
     package init(
         _ purpose: Purpose, of database: String, frozen: FrozenState? = nil, identity: Identity, at path: String,
         lock: StateFileLock = StateFileLock(), cancellation: CancellationToken = CancellationToken()
@@ -35,7 +36,8 @@ package struct PreparedCopy {
         self.cancellation = cancellation
         let log: String? = if case .snapshot(let log) = purpose { log } else { nil }
         func addManifest(to file: Connection) throws(StorageError) -> CopyManifest {
-            let checksum = try log.map { (log) throws(StorageError) in try SnapshotFile.logChecksum(for: file, in: log) }
+            let checksum = try log.map { (log) throws(StorageError) in try SnapshotFile.logChecksum(for: file, in: log)
+            }
             try ManifestDatabase.writeManifest(file, identity, logChecksum: checksum)
             return try ManifestDatabase.readManifest(StateReader(file))
         }
@@ -44,7 +46,9 @@ package struct PreparedCopy {
             switch purpose {
             case .snapshot: break
             case .backup:
-                try frozen.withReader(cancellation) { (reader) throws(StorageError) in _ = try StateCheck.requireHash(reader) }
+                try frozen.withReader(cancellation) { (reader) throws(StorageError) in
+                    _ = try StateCheck.requireHash(reader)
+                }
             case .base: try StateCheck.run(frozen, cancellation, tolerating: Leftovers())
             }
             let opened = try StateStream.open(frozen, cancellation, addManifest: addManifest)
@@ -78,7 +82,8 @@ package struct PreparedCopy {
         defer { stream?.close() }
         return try Self.removingOnFailure(partial) { () throws(StorageError) in
             if let stream {
-                try StateCopy.requireFreeSpace(toCopy: Int(stream.size), of: database, in: FileOperations.directoryOf(path))
+                try StateCopy.requireFreeSpace(
+                    toCopy: Int(stream.size), of: database, in: FileOperations.directoryOf(path))
                 try stream.write(to: partial, isCancelled: cancellation.isCancelledAfterPause)
             }
             try FileOperations.synchronize(partial)
@@ -88,7 +93,8 @@ package struct PreparedCopy {
         }
     }
 
-    private static func removingOnFailure(_ path: String, _ body: () throws(StorageError) -> CopyManifest) throws(StorageError)
+    private static func removingOnFailure(_ path: String, _ body: () throws(StorageError) -> CopyManifest)
+        throws(StorageError)
         -> CopyManifest
     {
         do { return try body() } catch {

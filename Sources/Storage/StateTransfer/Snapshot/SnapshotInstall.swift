@@ -4,16 +4,17 @@ import SQLite
 import StateStore
 import StorageFiles
 
-/// Replaces the log and the state database with a verified snapshot. A crash at any point leaves either the old or the new state.
+/// Replaces the log and the state database with a verified snapshot. A crash at any point leaves either the old or the
+/// new state.
 ///
 /// 1. `stage` durably renames the file to `tree.db.incoming`. After a crash it is discarded.
-/// 2. `LogStore.beginInstall` empties the log, sets it to continue after the snapshot, and records the pending swap in the
-///    `install` table, in one transaction. This is the commit point.
+/// 2. `LogStore.beginInstall` empties the log, sets it to continue after the snapshot, and records the pending swap in
+///    the `install` table, in one transaction. This is the commit point.
 /// 3. `swap` removes the old WAL and renames `tree.db.incoming` to `tree.db`. After a crash the next start repeats it.
 /// 4. `LogStore.finishInstall` deletes the record.
 ///
-/// The caller must stop using the old state database before `swap`, or later writes would go to an orphaned WAL. A remaining
-/// reader keeps reading the old, unlinked file.
+/// The caller must stop using the old state database before `swap`, or later writes would go to an orphaned WAL. A
+/// remaining reader keeps reading the old, unlinked file.
 package enum SnapshotInstall {
     /// Stages `path` for `swap`. The file must be verified and on the same file system.
     package static func stage(_ path: String, in directory: DataDirectory) throws(StorageError) {
@@ -32,7 +33,9 @@ package enum SnapshotInstall {
     package static func swap(in directory: DataDirectory) throws(StorageError) {
         // Without a staged file the swap is already done, and the existing WAL belongs to the new file.
         guard FileOperations.kind(directory.incomingStateDatabase) != nil else { return }
-        for suffix in ["-wal", "-shm", "-journal", "-checkpoint"] { try FileOperations.remove(directory.stateDatabase + suffix) }
+        for suffix in ["-wal", "-shm", "-journal", "-checkpoint"] {
+            try FileOperations.remove(directory.stateDatabase + suffix)
+        }
         try MarkerFile.lostPages.remove(in: directory)
         // The removal must be durable before the rename: SQLite would apply the old WAL to the new file.
         try FileOperations.synchronize(directory.member)
@@ -41,13 +44,15 @@ package enum SnapshotInstall {
         Failpoint.hit("install.swapped")
     }
 
-    /// Finishes an installation that a crash interrupted, or discards one that had not begun. Call it at start-up, before opening
-    /// the state database.
+    /// Finishes an installation that a crash interrupted, or discards one that had not begun. Call it at start-up,
+    /// before opening the state database.
     ///
     /// - Returns: The position of the installed snapshot, if any.
     package static func resume(in directory: DataDirectory, log: LogStore) throws(StorageError) -> LogPosition? {
         guard let plan = try log.pendingInstallation() else {
-            for suffix in FileOperations.databaseSuffixes { try FileOperations.remove(directory.incomingStateDatabase + suffix) }
+            for suffix in FileOperations.databaseSuffixes {
+                try FileOperations.remove(directory.incomingStateDatabase + suffix)
+            }
             return nil
         }
         guard plan.position == log.compactionPoint.position else {
@@ -70,8 +75,8 @@ package enum SnapshotInstall {
                 file: directory.stateDatabase, location: "the file",
                 reason: "it is missing, and so is the snapshot that should replace it")
         }
-        // A snapshot's first writer switches it to WAL mode in a transaction with a rollback journal. Only a writer can roll
-        // that back after a crash (sqlite.org/rescode.html#readonly_rollback).
+        // A snapshot's first writer switches it to WAL mode in a transaction with a rollback journal. Only a writer can
+        // roll that back after a crash (sqlite.org/rescode.html#readonly_rollback).
         if FileOperations.exists(directory.stateDatabase + "-journal") {
             try Connection(directory.stateDatabase, as: .stateWriter).close()
         }
@@ -81,7 +86,8 @@ package enum SnapshotInstall {
         // If the swap was done earlier, the server may have applied more entries since.
         let isOlder = state.applied.index < plan.position.index
         let isDifferent =
-            state.applied.index == plan.position.index && (state.applied != plan.position || state.hash.hex != plan.stateHash)
+            state.applied.index == plan.position.index
+            && (state.applied != plan.position || state.hash.hex != plan.stateHash)
         if isOlder || isDifferent {
             throw .corrupted(
                 file: directory.stateDatabase, location: "table state",

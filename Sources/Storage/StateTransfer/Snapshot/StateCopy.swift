@@ -76,7 +76,8 @@ package enum StateCopy {
         let copied = store.state.applied.index
         if let log, copied < target {
             try LogReplay.run(
-                log, StateMachine(reader: reader, maxV2Events: maxV2Events), into: store, upTo: target, progress: progress)
+                log, StateMachine(reader: reader, maxV2Events: maxV2Events), into: store, upTo: target,
+                progress: progress)
         }
         assert(
             store.state.applied.index <= max(copied, target), "copy: only the copy itself can be ahead of the target")
@@ -88,11 +89,12 @@ package enum StateCopy {
     }
 }
 
-/// Excludes copying the state database while it is being swapped. A copy opened between the removal of the old WAL and the rename
-/// could read, or leave behind, data that belongs to neither file. A copy holds the lock only while it reads pages.
+/// Excludes copying the state database while it is being swapped. A copy opened between the removal of the old WAL and
+/// the rename could read, or leave behind, data that belongs to neither file. A copy holds the lock only while it reads
+/// pages.
 ///
-/// A copy opens the file by its path, so the lock also knows which file is the member's. If an operator restores a backup into the
-/// place of a running member, a copy would otherwise pass the restored state off as that member's.
+/// A copy opens the file by its path, so the lock also knows which file is the member's. If an operator restores a
+/// backup into the place of a running member, a copy would otherwise pass the restored state off as that member's.
 package final class StateFileLock: Sendable {
     private let file = Mutex(FilePresence([]))
 

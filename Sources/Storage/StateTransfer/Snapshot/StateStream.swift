@@ -7,8 +7,8 @@ import Synchronization
 
 /// A backup or a snapshot that is read from the frozen state database, in bounded memory and without a copy on disk.
 ///
-/// Its bytes are those of an ordinary `ManifestDatabase`. SQLite adds the manifest through a connection whose writes stay in
-/// memory, and the few pages that this changes replace the stored ones.
+/// Its bytes are those of an ordinary `ManifestDatabase`. SQLite adds the manifest through a connection whose writes
+/// stay in memory, and the few pages that this changes replace the stored ones.
 ///
 /// `@unchecked Sendable`: `CopySource` allows one read at a time.
 final class StateStream: @unchecked Sendable {
@@ -16,7 +16,8 @@ final class StateStream: @unchecked Sendable {
     private let pages: CleanPages
 
     static func open(
-        _ frozen: FrozenState, _ cancellation: CancellationToken, addManifest: (Connection) throws(StorageError) -> CopyManifest
+        _ frozen: FrozenState, _ cancellation: CancellationToken,
+        addManifest: (Connection) throws(StorageError) -> CopyManifest
     ) throws(StorageError) -> (source: CopySource, manifest: CopyManifest) {
         try frozen.reading { () throws(StorageError) in
             let connection = try frozen.connect()
@@ -32,7 +33,7 @@ final class StateStream: @unchecked Sendable {
     private init(_ frozen: FrozenState, _ pages: CleanPages) {
         self.frozen = frozen
         self.pages = pages
-     }
+    }
 
     /// No backup or snapshot with an operator's own tables, views or indexes would be accepted.
     private static func dropForeignObjects(_ connection: Connection) throws(StorageError) {
@@ -53,11 +54,14 @@ final class StateStream: @unchecked Sendable {
 }
 
 extension CopySource {
-    /// A source whose resources are those that `read` has captured. They are released by `close`, or by a read that outlasts it.
+    /// A source whose resources are those that `read` has captured. They are released by `close`, or by a read that
+    /// outlasts it.
     fileprivate init(size: Int, _ read: @escaping Read) {
         let holder = ReadHolder(read)
         self.init(size: UInt64(size)) { offset, count in
-            guard let read = holder.box.withLock({ $0.read }) else { throw StorageError.rejected("the transfer has ended") }
+            guard let read = holder.box.withLock({ $0.read }) else {
+                throw StorageError.rejected("the transfer has ended")
+            }
             let bytes = try read(offset, count)
             assert(bytes.count == count, "copy: a read returns all requested bytes, or throws")
             return bytes
@@ -67,7 +71,8 @@ extension CopySource {
     }
 
     private final class ReadHolder: Sendable {
-        /// A closure directly in a `Mutex` is wrapped once more by each access, so that calls get slower and deeper without end.
+        /// A closure directly in a `Mutex` is wrapped once more by each access, so that calls get slower and deeper
+        /// without end.
         struct Box { var read: Read? }
 
         let box: Mutex<Box>
@@ -96,7 +101,9 @@ extension CopySource {
             }
             try FileOperations.writeAll(bytes[...], to: file, name: path)
         }
-        guard DiskProgress.sync(file, isDataOnly: true) else { throw FileOperations.makeError("cannot sync \(path)", errno) }
+        guard DiskProgress.sync(file, isDataOnly: true) else {
+            throw FileOperations.makeError("cannot sync \(path)", errno)
+        }
     }
 }
 

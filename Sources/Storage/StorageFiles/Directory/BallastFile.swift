@@ -1,7 +1,7 @@
 import Glibc
 
-/// Reserves disk space for starting on a full disk. SQLite must create a `-shm` file (32 KiB) before it can read a database, and
-/// a member that cannot start neither serves reads nor votes.
+/// Reserves disk space for starting on a full disk. SQLite must create a `-shm` file (32 KiB) before it can read a
+/// database, and a member that cannot start neither serves reads nor votes.
 package enum BallastFile {
     private static let bytes: off_t = 1 << 20
 
@@ -11,7 +11,8 @@ package enum BallastFile {
 
     /// A WAL directory has a file of its own, because it may be on another disk.
     private static func paths(of directory: DataDirectory) -> [String] {
-        [directory.ballastFile] + (directory.walLink == nil ? [] : [WALDirectory(path: directory.logDirectory).ballastFile])
+        [directory.ballastFile]
+            + (directory.walLink == nil ? [] : [WALDirectory(path: directory.logDirectory).ballastFile])
     }
 
     /// Allocates the file if there is space.
@@ -35,6 +36,8 @@ package enum BallastFile {
     package static func retryingIfDiskFull<Value>(in directory: DataDirectory, _ body: () throws(StorageError) -> Value)
         throws(StorageError) -> Value
     {
-        do { return try body() } catch .diskFull where release(in: directory) { return try body() } catch { throw error }
+        do { return try body() } catch .diskFull where release(in: directory) { return try body() } catch {
+            throw error
+        }
     }
 }

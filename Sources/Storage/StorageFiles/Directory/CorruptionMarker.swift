@@ -2,15 +2,17 @@ import Glibc
 
 /// The directory `member/needs-healing`, which records that `tree.db` must not be served again.
 ///
-/// The corrupt files stay where they are until a replacement is ready, so a member that cannot heal leaves them to the tools.
-/// They then move into the marker, and one rename of it to `member/damaged` ends the healing. Any crash before that repeats it.
+/// The corrupt files stay where they are until a replacement is ready, so a member that cannot heal leaves them to the
+/// tools. They then move into the marker, and one rename of it to `member/damaged` ends the healing. Any crash before
+/// that repeats it.
 package struct CorruptionMarker {
     private let directory: DataDirectory
 
     package init(in directory: DataDirectory) { self.directory = directory }
 
     package var path: String { directory.member + "/needs-healing" }
-    /// The directory that has the files which the last healing replaced. Those of the healing before are in its `earlier`.
+    /// The directory that has the files which the last healing replaced. Those of the healing before are in its
+    /// `earlier`.
     package var keptPath: String { directory.member + "/damaged" }
     package var exists: Bool { FileOperations.exists(path) }
     /// The error that was found first; nil if it could not be recorded.
@@ -24,7 +26,9 @@ package struct CorruptionMarker {
     }
 
     /// Whether the member has diverged, also if an interrupted healing has already moved `MarkerFile.diverged`.
-    package var isDiverged: Bool { MarkerFile.diverged.exists(in: directory) || FileOperations.exists(path + "/diverged") }
+    package var isDiverged: Bool {
+        MarkerFile.diverged.exists(in: directory) || FileOperations.exists(path + "/diverged")
+    }
 
     /// Whether an interrupted healing has begun to move the files.
     package var hasFiles: Bool {
@@ -32,10 +36,12 @@ package struct CorruptionMarker {
             || FileOperations.exists(path + "/history")
     }
 
-    /// The reason why an operator must act before another healing. Unlike a count in the process, it outlasts a supervisor's restarts.
+    /// The reason why an operator must act before another healing. Unlike a count in the process, it outlasts a
+    /// supervisor's restarts.
     package var obstacle: String? {
         guard FileOperations.exists(keptPath + "/earlier/earlier") else { return nil }
-        return "This member has healed three times already; check its disk and memory, then remove \(keptPath) and start it again"
+        return
+            "This member has healed three times already; check its disk and memory, then remove \(keptPath) and start it again"
     }
 
     /// Creates the marker durably, unless it exists.
@@ -57,10 +63,11 @@ package struct CorruptionMarker {
         try FileOperations.synchronize(directory.member)
     }
 
-    /// Moves the state database into the marker. The history of a diverged member always goes too, because it may be wrong.
+    /// Moves the state database into the marker. The history of a diverged member always goes too, because it may be
+    /// wrong.
     package func setAside(withHistory: Bool) throws(StorageError) {
-        // The history moves first, because only the state database shows that it must. `MarkerFile.diverged` moves last: until
-        // then, the offline tools must see it beside the wrong files.
+        // The history moves first, because only the state database shows that it must. `MarkerFile.diverged` moves
+        // last: until then, the offline tools must see it beside the wrong files.
         let stateNames = (FileOperations.databaseSuffixes + ["-checkpoint"]).map { "tree.db" + $0 }
         let names = (withHistory || isDiverged ? ["history"] : []) + stateNames + ["diverged"]
         for name in names where FileOperations.kind(directory.member + "/" + name) != nil {

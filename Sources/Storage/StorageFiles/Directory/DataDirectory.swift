@@ -64,7 +64,8 @@ package final class DataDirectory {
         FileOperations.exists(log) || FileOperations.exists(walLinkFile) && FileOperations.exists(stateDatabase)
     }
 
-    /// Creates missing directories, takes the lock, and moves the log if it is elsewhere. Returns the names of unexpected files.
+    /// Creates missing directories, takes the lock, and moves the log if it is elsewhere. Returns the names of
+    /// unexpected files.
     ///
     /// - Parameter walDirectory: The directory for the log; nil for `member/`.
     package func openForServing(walDirectory: String? = nil) throws(StorageError) -> [String] {
@@ -94,10 +95,12 @@ package final class DataDirectory {
             )
         }
         if FileOperations.exists(partialMember) {
-            // An empty member would look like a restore that lost all data, and would be in the way of the next attempt.
+            // An empty member would look like a restore that lost all data, and would be in the way of the next
+            // attempt.
             guard FileOperations.exists(member) else {
                 throw .rejected(
-                    "a restore into \(path) is running or was interrupted; run it to its end, or remove \(partialMember)")
+                    "a restore into \(path) is running or was interrupted; run it to its end, or remove \(partialMember)"
+                )
             }
             // Left empty by a crash right after `member` moved out of it.
             rmdir(partialMember)
@@ -125,19 +128,23 @@ package final class DataDirectory {
         }
     }
 
-    /// Throws if a directory without a log has other files of a member. They may be the last copy of the keys, and an empty
-    /// member would tell its clients that all keys were deleted.
+    /// Throws if a directory without a log has other files of a member. They may be the last copy of the keys, and an
+    /// empty member would tell its clients that all keys were deleted.
     package func requireNoRemains() throws(StorageError) {
         let marker = CorruptionMarker(in: self)
         let hasHistory = try FileOperations.list(history).contains { $0.contains(".db") }
         let remains =
             [stateDatabase] + (hasHistory ? [history] : [])
-            + [stateDatabase + "-wal", incomingStateDatabase, marker.path, marker.keptPath, LogFiles.endMarkerPath(of: log)]
+            + [
+                stateDatabase + "-wal", incomingStateDatabase, marker.path, marker.keptPath,
+                LogFiles.endMarkerPath(of: log),
+            ]
         guard let found = remains.first(where: { !FileOperations.isAbsent($0) }) else { return }
         let quote = SafeText.shellQuoted
         let step =
             switch found {
-            case stateDatabase: "To save its keys, run: etcliteutl salvage \(quote(path)) --into \(quote(path + ".salvaged"))"
+            case stateDatabase:
+                "To save its keys, run: etcliteutl salvage \(quote(path)) --into \(quote(path + ".salvaged"))"
             case history:
                 "To get its keys from the history, run: "
                     + "etcliteutl restore --archive \(quote(history)) --data-dir \(quote(path + ".restored"))"
@@ -161,7 +168,9 @@ package final class DataDirectory {
             }
             let absolute = path.hasPrefix("/") ? path : FileOperations.resolved(".") + "/" + path
             var existing = absolute
-            while existing.count > 1, !FileOperations.exists(existing) { existing = FileOperations.directoryOf(existing) }
+            while existing.count > 1, !FileOperations.exists(existing) {
+                existing = FileOperations.directoryOf(existing)
+            }
             let bytes = FileOperations.resolved(existing).utf8.count + absolute.utf8.count - existing.utf8.count
             guard bytes <= Self.maxPathBytes else {
                 throw .rejected(
@@ -228,8 +237,8 @@ package final class DataDirectory {
         var status = stat()
         endedUncleanly = fstat(descriptor, &status) == 0 && status.st_size > 0
         let text = Array("\(getpid())\n".utf8)
-        // Overwrite instead of truncating first. On a full disk the write could then fail, and the next start would mistake a
-        // crash for a clean shutdown.
+        // Overwrite instead of truncating first. On a full disk the write could then fail, and the next start would
+        // mistake a crash for a clean shutdown.
         var written = pwrite(descriptor, text, text.count, 0)
         // After a clean shutdown the file is empty and needs a new block.
         if written < text.count {
@@ -245,8 +254,8 @@ package final class DataDirectory {
         lockDescriptor = descriptor
     }
 
-    /// Releases the lock. The file stays, because removing it would race with the next holder. An empty file marks a clean
-    /// shutdown.
+    /// Releases the lock. The file stays, because removing it would race with the next holder. An empty file marks a
+    /// clean shutdown.
     package func unlock(isClean: Bool = false) {
         placement = nil
         if lockDescriptor >= 0 {

@@ -10,7 +10,7 @@ struct DirectoryLink: Equatable {
     init(token: String, path: String) {
         self.token = token
         self.path = path
-     }
+    }
 
     /// Nil if the file is missing, unreadable or malformed. The simulator has no WAL directories.
     init?(file: String) {

@@ -1,7 +1,7 @@
 /// A text file at `member/snap/db`, where etcd has its database.
 ///
-/// Start scripts take a directory without that file for an empty one, and replace the member. etcd cannot open the marker, and so
-/// does not start an empty store next to ours. It would initialise an empty file.
+/// Start scripts take a directory without that file for an empty one, and replace the member. etcd cannot open the
+/// marker, and so does not start an empty store next to ours. It would initialise an empty file.
 package enum EtcdMarker {
     private static let text = """
         This data directory belongs to etclite. This file holds no data, and a copy of it is NOT a backup.

@@ -2,8 +2,9 @@ import Glibc
 
 /// Lets a command ask the process that runs on a data directory to write what it has buffered.
 ///
-/// Each side signals by a shared lock on one byte of `member/`. That needs neither write permission nor disk space, works between
-/// containers, and ends with its process. Where the file system has no such locks, nothing is signalled. Confined to one thread.
+/// Each side signals by a shared lock on one byte of `member/`. That needs neither write permission nor disk space,
+/// works between containers, and ends with its process. Where the file system has no such locks, nothing is signalled.
+/// Confined to one thread.
 package final class FlushSignal {
     private enum Byte: Int {
         case unlogged, requested
@@ -11,7 +12,8 @@ package final class FlushSignal {
 
     private let descriptor: Int32
 
-    // F_OFD_GETLK and F_OFD_SETLK, which Swift does not import (man 2 fcntl). Closing another descriptor does not end these locks.
+    // F_OFD_GETLK and F_OFD_SETLK, which Swift does not import (man 2 fcntl). Closing another descriptor does not end
+    // these locks.
     private static let getLock: Int32 = 36
     private static let setLock: Int32 = 37
     /// Together three seconds, because the other process may be paused, or its disk full.
@@ -49,7 +51,9 @@ package final class FlushSignal {
         return false
     }
 
-    private func hold(_ byte: Byte, _ isHeld: Bool) { _ = control(Self.setLock, byte, type: isHeld ? F_RDLCK : F_UNLCK) }
+    private func hold(_ byte: Byte, _ isHeld: Bool) {
+        _ = control(Self.setLock, byte, type: isHeld ? F_RDLCK : F_UNLCK)
+    }
     private func isHeldElsewhere(_ byte: Byte) -> Bool { control(Self.getLock, byte, type: F_WRLCK) == F_RDLCK }
 
     /// Returns the resulting type of the lock; nil on an error.

@@ -19,14 +19,15 @@ package enum LogFiles {
         return bytes.count < endMarkerBytes ? [] : Array(bytes.prefix(endMarkerBytes))
     }
 
-    /// Inspects the WAL. Must run before SQLite first opens the file and rebuilds the WAL index, which may be the only way to
-    /// tell a bit flip from a torn write.
+    /// Inspects the WAL. Must run before SQLite first opens the file and rebuilds the WAL index, which may be the only
+    /// way to tell a bit flip from a torn write.
     package static func frames(inWALOf path: String) throws(StorageError) -> (committed: Int, dropped: Int) {
         switch try WALFile.inspect(path + "-wal") {
         case .intact(let frames): return (frames, 0)
         case .torn(let frames, let dropped): return (frames, dropped)
         case .corrupted(let location, let reason):
-            throw .corrupted(file: path + "-wal", location: location, reason: "\(reason); \(StorageError.corruptLogRemedy)")
+            throw .corrupted(
+                file: path + "-wal", location: location, reason: "\(reason); \(StorageError.corruptLogRemedy)")
         }
     }
 }

@@ -1,10 +1,11 @@
 import Glibc
 
-/// Puts the Raft log where `--wal-dir` says, and holds the lock of that directory. Runs under the lock of the data directory.
+/// Puts the Raft log where `--wal-dir` says, and holds the lock of that directory. Runs under the lock of the data
+/// directory.
 ///
-/// `member/wal-dir` alone decides where the log is. A move copies the log, with `log.db` under the name `log.db.incoming`; commits
-/// by writing or removing `member/wal-dir`; removes the source; and renames the copy. After a crash, the next start discards an
-/// uncommitted copy and finishes a committed one.
+/// `member/wal-dir` alone decides where the log is. A move copies the log, with `log.db` under the name
+/// `log.db.incoming`; commits by writing or removing `member/wal-dir`; removes the source; and renames the copy. After
+/// a crash, the next start discards an uncommitted copy and finishes a committed one.
 final class LogPlacement {
     private unowned let directory: DataDirectory
     /// `member/`, as a place for the log.
@@ -19,7 +20,9 @@ final class LogPlacement {
         member = WALDirectory(path: directory.member)
         let target = requested.flatMap { FileOperations.isSame($0, directory.member) ? nil : WALDirectory(path: $0) }
         guard FileOperations.kind(directory.walLinkFile) != nil else {
-            if FileOperations.exists(member.incomingLog) { try FileOperations.rename(member.incomingLog, to: member.log) }
+            if FileOperations.exists(member.incomingLog) {
+                try FileOperations.rename(member.incomingLog, to: member.log)
+            }
             try directory.requireOwnLog()
             if let target { try move(from: member, to: target) }
             return
@@ -41,7 +44,9 @@ final class LogPlacement {
     }
 
     /// Rejects a copy of the WAL directory that is older than the directory in use. It would lack votes and entries.
-    private func requireCurrent(_ copy: WALDirectory, insteadOf recorded: WALDirectory, token: String) throws(StorageError) {
+    private func requireCurrent(_ copy: WALDirectory, insteadOf recorded: WALDirectory, token: String)
+        throws(StorageError)
+    {
         guard recorded.owner?.token == token, recorded.isOwned(by: directory), FileOperations.exists(recorded.log),
             try LogFiles.readEndMarker(of: recorded.log) != LogFiles.readEndMarker(of: copy.log)
         else { return }
@@ -129,7 +134,9 @@ extension DataDirectory {
     var walLink: DirectoryLink? { DirectoryLink(file: walLinkFile) }
 
     /// The directory of `log.db`: the WAL directory if there is one, else `member/`.
-    package var logDirectory: String { walLink.map { $0.path.hasPrefix("/") ? $0.path : path + "/" + $0.path } ?? member }
+    package var logDirectory: String {
+        walLink.map { $0.path.hasPrefix("/") ? $0.path : path + "/" + $0.path } ?? member
+    }
 
     /// Whether the log and the state database compete for the same free space.
     package var isLogOnStateDisk: Bool { FileOperations.sharesDisk(logDirectory, member) }
@@ -142,16 +149,20 @@ extension DataDirectory {
             if !FileOperations.exists(wal.incomingLog) { try requireSingleLog() }
             return
         }
-        let isLinked = FileOperations.kind(log) == .symbolicLink && FileOperations.exists(FileOperations.resolved(log) + ".owner")
+        let isLinked =
+            FileOperations.kind(log) == .symbolicLink && FileOperations.exists(FileOperations.resolved(log) + ".owner")
         guard isLinked || FileOperations.kind(walLinkFile) != nil else { return }
         throw .rejected(
             "\(walLinkFile) is missing or unreadable; it must have the first line of log.db.owner in the WAL directory, and "
                 + "then the path of that directory")
     }
 
-    /// Rejects a log that was copied into `member/`, by hand or by a tool that follows links. Either one could be the right one.
+    /// Rejects a log that was copied into `member/`, by hand or by a tool that follows links. Either one could be the
+    /// right one.
     fileprivate func requireSingleLog() throws(StorageError) {
-        guard FileOperations.kind(member + "/log.db") == .file, FileOperations.size(member + "/log.db") != 0 else { return }
+        guard FileOperations.kind(member + "/log.db") == .file, FileOperations.size(member + "/log.db") != 0 else {
+            return
+        }
         throw .rejected(
             "\(path) has two logs, in \(member) and in WAL directory \(logDirectory); remove \(member)/log.db to use the latter, "
                 + "or \(walLinkFile) if all files in \(member) were replaced")
@@ -171,7 +182,8 @@ extension DataDirectory {
         FileOperations.setOwner(of: file, like: status)
     }
 
-    /// Makes `member/log.db` a symbolic link to the log in the WAL directory. Only `sqlite3` uses it, so a failure is ignored.
+    /// Makes `member/log.db` a symbolic link to the log in the WAL directory. Only `sqlite3` uses it, so a failure is
+    /// ignored.
     package func linkLog() {
         guard let walLink, !FileOperations.isSame(member + "/log.db", log) else { return }
         unlink(member + "/log.db")

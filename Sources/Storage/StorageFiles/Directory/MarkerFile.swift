@@ -1,9 +1,10 @@
-/// An empty file in `member/` whose presence is all that it says. It cannot be torn, and needs no free block on a full disk.
+/// An empty file in `member/` whose presence is all that it says. It cannot be torn, and needs no free block on a full
+/// disk.
 package enum MarkerFile: String, CaseIterable {
     /// This member's state differs from the majority's, so a restart must not serve it again.
     case diverged
-    /// `--force-new-cluster` has acted. A flag that is left in a unit file would otherwise remove the members that were added
-    /// since, at every start.
+    /// `--force-new-cluster` has acted. A flag that is left in a unit file would otherwise remove the members that were
+    /// added since, at every start.
     case forced
     /// `--auto-join` is still founding the cluster, so this member admits no client.
     case founding
@@ -11,7 +12,8 @@ package enum MarkerFile: String, CaseIterable {
     case provisional
     /// The running member has found corruption in the log, of which start-up reads only parts.
     case logCorrupt = "log-corrupt"
-    /// The store has reached the quota that the disks set, so this member may clear the NOSPACE alarm when there is space again.
+    /// The store has reached the quota that the disks set, so this member may clear the NOSPACE alarm when there is
+    /// space again.
     case noSpace = "nospace"
     /// The directory belongs to `etcliteutl record`. A server would add revisions that the recorded cluster never had.
     case recording

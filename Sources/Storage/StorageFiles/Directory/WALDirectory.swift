@@ -29,7 +29,8 @@ package struct WALDirectory {
         let isDirectory = FileOperations.isDirectory(existing)
         guard isDirectory, access(existing, W_OK | X_OK) == 0 else {
             let reason = FileOperations.errorText(isDirectory ? errno : ENOTDIR)
-            throw .rejected("cannot write to WAL directory \(path): \(existing): \(reason). To see why, run: namei -l \(quoted)")
+            throw .rejected(
+                "cannot write to WAL directory \(path): \(existing): \(reason). To see why, run: namei -l \(quoted)")
         }
         let isForeignMove = FileOperations.exists(incomingLog) && !isOwned(by: directory)
         guard FileOperations.kind(log) != nil || isForeignMove else { return }
@@ -48,7 +49,8 @@ package struct WALDirectory {
         guard FileOperations.names(in: path).contains(where: { $0.hasSuffix(".wal") }) else { return }
         throw .rejected(
             "WAL directory \(path) holds the WAL of an etcd member, but \(directory.path) holds no member. Start with that "
-                + "member's --data-dir and --import-etcd, or choose another --wal-dir. To see the files, run: ls -l \(quoted)")
+                + "member's --data-dir and --import-etcd, or choose another --wal-dir. To see the files, run: ls -l \(quoted)"
+        )
     }
 
     /// Throws unless the log here is that of `directory`, whose link has `token`.
@@ -65,7 +67,8 @@ package struct WALDirectory {
         }
         // A directory that was renamed keeps its log. It is a copy if the original is still there and uses this log.
         let original = DataDirectory(path: owner.path)
-        guard !isOwned(by: directory), original.walLink?.token == token, FileOperations.isSame(original.logDirectory, path)
+        guard !isOwned(by: directory), original.walLink?.token == token,
+            FileOperations.isSame(original.logDirectory, path)
         else { return }
         throw .rejected(
             "\(directory.path) is a copy of \(original.path), and the log in WAL directory \(path) belongs to the original. "
@@ -73,7 +76,9 @@ package struct WALDirectory {
                 + "For a copy in one file, run: etcliteutl backup \(SafeText.shellQuoted(original.path)) backup.db")
     }
 
-    func isOwned(by directory: DataDirectory) -> Bool { owner.map { FileOperations.isSame($0.path, directory.path) } ?? false }
+    func isOwned(by directory: DataDirectory) -> Bool {
+        owner.map { FileOperations.isSame($0.path, directory.path) } ?? false
+    }
 
     /// Removes the log. `log.db` goes first, so that it never exists without its WAL.
     func removeLog() throws(StorageError) {

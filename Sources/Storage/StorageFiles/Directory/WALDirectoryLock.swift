@@ -3,8 +3,8 @@ import OperatorText
 
 /// The lock that keeps a second member out of a `WALDirectory`, for as long as this object exists.
 ///
-/// It is on a private file, because any user who may read the directory can lock that. Releases up to 1.1 lock only the directory,
-/// so it is locked too where that is possible.
+/// It is on a private file, because any user who may read the directory can lock that. Releases up to 1.1 lock only the
+/// directory, so it is locked too where that is possible.
 final class WALDirectoryLock {
     private var descriptors: [Int32] = []
 
@@ -35,8 +35,8 @@ final class WALDirectoryLock {
         // A lock file of root would keep the server's user out.
         if geteuid() == 0 { directory.shareAsMember(wal.lockFile) }
         guard flock(file, LOCK_EX | LOCK_NB) == 0 else { throw failure(errno) }
-        // A shared lock suffices to exclude a member of 1.1, which needs an exclusive one. The holder of an exclusive one is such a
-        // member only if it uses the log, which no other user can open.
+        // A shared lock suffices to exclude a member of 1.1, which needs an exclusive one. The holder of an exclusive
+        // one is such a member only if it uses the log, which no other user can open.
         for _ in 0..<Self.maxPolls {
             if flock(folder, LOCK_SH | LOCK_NB) == 0 { return }
             guard errno == EWOULDBLOCK else { throw failure(errno) }

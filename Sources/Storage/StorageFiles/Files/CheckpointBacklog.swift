@@ -2,15 +2,16 @@ import SQLite
 
 /// Schedules checkpoint attempts, and measures a WAL that cannot restart.
 ///
-/// An attempt costs more the longer the WAL is, and fails while a reader blocks it. So the next attempt waits until the WAL has
-/// grown by at least a sixteenth.
+/// An attempt costs more the longer the WAL is, and fails while a reader blocks it. So the next attempt waits until the
+/// WAL has grown by at least a sixteenth.
 package struct CheckpointBacklog {
     private var nextAttemptFrames = 0
     private var lastFrames = 0
     private var lastGeneration: UInt64?
     /// The attempts since the WAL restarted.
     private var attempts = 0
-    /// The frame count at which the last attempt was complete. The next commit restarts the WAL, unless a reader is active.
+    /// The frame count at which the last attempt was complete. The next commit restarts the WAL, unless a reader is
+    /// active.
     private var completeAt: Int?
 
     package init() {}
@@ -22,7 +23,7 @@ package struct CheckpointBacklog {
         if frames < lastFrames || generation != lastGeneration {
             nextAttemptFrames = 0
             attempts = 0
-         }
+        }
         lastFrames = frames
         lastGeneration = generation
         return frames >= max(nextAttemptFrames, step)
@@ -34,8 +35,8 @@ package struct CheckpointBacklog {
         nextAttemptFrames = frames + max(step, frames / 16)
     }
 
-    /// The size of a blocked WAL, or 0. Requires two attempts, because a single large transaction can make the WAL long before
-    /// the first.
+    /// The size of a blocked WAL, or 0. Requires two attempts, because a single large transaction can make the WAL long
+    /// before the first.
     package func blockedBytes(_ frames: Int, frameBytes: Int) -> Int {
         attempts >= 2 && frames >= lastFrames && frames != completeAt ? frames * frameBytes : 0
     }

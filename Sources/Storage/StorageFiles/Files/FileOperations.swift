@@ -8,7 +8,8 @@ package enum FileOperations {
         return access(path, F_OK) == 0
     }
 
-    /// Whether the path is known not to exist. Unlike `!exists`, this is false after an I/O error or a lack of permission.
+    /// Whether the path is known not to exist. Unlike `!exists`, this is false after an I/O error or a lack of
+    /// permission.
     package static func isAbsent(_ path: String) -> Bool {
         if let files = FileSystem.simulated { return files.stat(path) == nil }
         var status = stat()
@@ -75,14 +76,14 @@ package enum FileOperations {
         return Int(min(Double(RootReserve.usableBlocks(status, of: path)) * Double(status.f_frsize), 0x1p60))
     }
 
-    /// False if checkpointing the WAL might use up the remaining space, which is needed more urgently to create the `-shm` file
-    /// of a database being opened.
+    /// False if checkpointing the WAL might use up the remaining space, which is needed more urgently to create the
+    /// `-shm` file of a database being opened.
     package static func hasSpaceToCheckpoint(at path: String) -> Bool {
         freeBytes(path).map { $0 > (size(path + "-wal") ?? 0) + 1 << 20 } ?? true
     }
 
-    /// Gives a replacement file the owner and mode of the original, so that read access carries over. If that is not permitted,
-    /// the new file stays private to the server.
+    /// Gives a replacement file the owner and mode of the original, so that read access carries over. If that is not
+    /// permitted, the new file stays private to the server.
     package static func copyPermissions(from old: String, to new: String) {
         var status = stat()
         guard FileSystem.simulated == nil, stat(old, &status) == 0 else { return }
@@ -148,8 +149,8 @@ package enum FileOperations {
 
     /// Makes a new name durable by syncing its directory.
     ///
-    /// A user who may only write to the directory, as to one of mode 0733, cannot sync it. The file itself is synced then, which
-    /// on a journaling file system commits its name too.
+    /// A user who may only write to the directory, as to one of mode 0733, cannot sync it. The file itself is synced
+    /// then, which on a journaling file system commits its name too.
     package static func synchronizeName(of path: String) throws(StorageError) {
         let directory = directoryOf(path)
         do { try synchronize(directory) } catch {
@@ -160,8 +161,8 @@ package enum FileOperations {
 
     /// Calls fsync on a file or directory. A failure is never retried.
     ///
-    /// - Parameter isStrict: Also fails on a file system that cannot sync any directory, such as some SMB shares. That is
-    ///   acceptable for backups and archives, but not for a member's files.
+    /// - Parameter isStrict: Also fails on a file system that cannot sync any directory, such as some SMB shares. That
+    ///   is acceptable for backups and archives, but not for a member's files.
     package static func synchronize(_ path: String, isStrict: Bool = false) throws(StorageError) {
         if let files = FileSystem.simulated {
             guard files.synchronize(path) else { throw .failed("fsync of \(path)") }
@@ -178,7 +179,8 @@ package enum FileOperations {
 
     /// Maps an errno to an error. Only a lack of space is transient.
     package static func makeError(_ operation: String, _ code: Int32) -> StorageError {
-        SQLiteResult.isOutOfSpace(systemError: code) ? .diskFull(operation) : .failed("\(operation): \(errorText(code))")
+        SQLiteResult.isOutOfSpace(systemError: code)
+            ? .diskFull(operation) : .failed("\(operation): \(errorText(code))")
     }
 
     package static func directoryOf(_ path: String) -> String {
@@ -231,7 +233,9 @@ package enum FileOperations {
     }
 
     /// Copies a file's bytes to a path that must not exist yet.
-    package static func copy(_ old: String, to new: String, _ cancellation: CancellationToken? = nil) throws(StorageError) {
+    package static func copy(_ old: String, to new: String, _ cancellation: CancellationToken? = nil)
+        throws(StorageError)
+    {
         if let files = FileSystem.simulated {
             guard let bytes = files.read(old, 0, files.stat(old)?.size ?? 0), files.append(new, bytes) else {
                 throw .failed("cannot copy \(old) to \(new)")
@@ -273,7 +277,9 @@ package enum FileOperations {
             }
             remaining = remaining.dropFirst(count)
         }
-        guard ThreadPacing.isActive, (0..<bytes.count).contains(lseek(descriptor, 0, SEEK_CUR) % ThreadPacing.sliceBytes) else {
+        guard ThreadPacing.isActive,
+            (0..<bytes.count).contains(lseek(descriptor, 0, SEEK_CUR) % ThreadPacing.sliceBytes)
+        else {
             return
         }
         guard DiskProgress.sync(descriptor, isDataOnly: true) else { throw makeError("cannot sync \(name)", errno) }
@@ -284,7 +290,8 @@ package enum FileOperations {
 
     /// Durably renames a file or directory, unless the new name exists.
     package static func renameWithoutReplacing(_ old: String, to new: String) throws(StorageError) {
-        // Not atomic: a file that appears between the two steps is replaced, and a non-empty directory makes the rename fail.
+        // Not atomic: a file that appears between the two steps is replaced, and a non-empty directory makes the rename
+        // fail.
         guard kind(new) == nil else { throw .rejected("\(new) exists; choose another name") }
         try rename(old, to: new)
     }
@@ -305,8 +312,8 @@ package enum FileOperations {
 
     /// Creates a directory and its missing parents with mode 0700, so that they survive a power loss.
     ///
-    /// - Parameter withParents: False within the data directory of a running member, which must stay empty if it was emptied, as by
-    ///   `kubeadm reset`.
+    /// - Parameter withParents: False within the data directory of a running member, which must stay empty if it was
+    ///   emptied, as by `kubeadm reset`.
     package static func makeDurableDirectory(_ path: String, withParents: Bool = true) throws(StorageError) {
         if isDirectory(path) { return }
         if let files = FileSystem.simulated { return files.makeDirectory(path) }
@@ -358,7 +365,8 @@ package enum FileOperations {
     package static func isSame(_ first: String, _ second: String) -> Bool {
         var one = stat()
         var other = stat()
-        return stat(first, &one) == 0 && stat(second, &other) == 0 && one.st_dev == other.st_dev && one.st_ino == other.st_ino
+        return stat(first, &one) == 0 && stat(second, &other) == 0 && one.st_dev == other.st_dev
+            && one.st_ino == other.st_ino
     }
 
     /// True unless the paths are known to be on different file systems.

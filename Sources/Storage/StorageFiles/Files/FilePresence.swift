@@ -1,8 +1,8 @@
 import Glibc
 import SQLite
 
-/// Detects that open files were removed or replaced. SQLite keeps writing to such a file, and those writes are lost when the
-/// process exits.
+/// Detects that open files were removed or replaced. SQLite keeps writing to such a file, and those writes are lost
+/// when the process exits.
 package struct FilePresence: Sendable {
     private let files: [(path: String, inode: UInt64)]
 

@@ -1,5 +1,5 @@
-/// The simulator's replacement for the file system, used by `FileOperations` and `WALFile` when set. SQLite's files are replaced
-/// by a separate VFS; both must show the same disk.
+/// The simulator's replacement for the file system, used by `FileOperations` and `WALFile` when set. SQLite's files are
+/// replaced by a separate VFS; both must show the same disk.
 ///
 /// Operations that the simulator never uses are not replaced: the data directory lock, and inspection by the tools.
 package protocol SimulatedFileSystem: Sendable {

@@ -1,6 +1,7 @@
 import Glibc
 
-/// A uniquely named directory that only its owner can read. It is removed, with its contents, when the last reference ends.
+/// A uniquely named directory that only its owner can read. It is removed, with its contents, when the last reference
+/// ends.
 ///
 /// That of a killed process may hold a copy of all keys. The next one with the same prefix removes it.
 package final class ScratchDirectory: Sendable {
@@ -23,10 +24,13 @@ package final class ScratchDirectory: Sendable {
         Self.removeAbandoned(startingWith: stem)
         let template = stem + "XXXXXX"
         var name = Array(template.utf8CString)
-        let created = name.withUnsafeMutableBufferPointer { $0.baseAddress.flatMap { mkdtemp($0) }.map { String(cString: $0) } }
+        let created = name.withUnsafeMutableBufferPointer {
+            $0.baseAddress.flatMap { mkdtemp($0) }.map { String(cString: $0) }
+        }
         guard let created else {
             let remedy = prefix == nil ? "; set TMPDIR to a writable directory" : ""
-            throw .failed("cannot create the temporary directory \(template): \(FileOperations.errorText(errno))\(remedy)")
+            throw .failed(
+                "cannot create the temporary directory \(template): \(FileOperations.errorText(errno))\(remedy)")
         }
         path = created
         descriptor = open(created, O_RDONLY | O_DIRECTORY | O_CLOEXEC)

@@ -1,9 +1,11 @@
 import Glibc
 
-/// A file that a command builds in a private directory beside its target, and that gets the target's name only when it is complete.
+/// A file that a command builds in a private directory beside its target, and that gets the target's name only when it
+/// is complete.
 ///
-/// Two commands with one target therefore share no file, and need no lock, which a network file system may lack. The end of
-/// the lifetime removes what is unpublished, with SQLite's journals. After a kill, the next command with that target does.
+/// Two commands with one target therefore share no file, and need no lock, which a network file system may lack. The
+/// end of the lifetime removes what is unpublished, with SQLite's journals. After a kill, the next command with that
+/// target does.
 package final class StagedFile {
     /// The path at which the file is built. Nothing is there at first.
     package let path: String
@@ -59,5 +61,7 @@ package final class StagedFile {
         try FileOperations.renameWithoutReplacing(path, to: target)
     }
 
-    private static func nameIsTaken(_ path: String) -> StorageError { .rejected("\(path) already exists; choose another name") }
+    private static func nameIsTaken(_ path: String) -> StorageError {
+        .rejected("\(path) already exists; choose another name")
+    }
 }

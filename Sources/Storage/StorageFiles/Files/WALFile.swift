@@ -4,24 +4,25 @@ import SQLite
 /// Inspects a WAL before SQLite opens it, to tell a torn write from corruption (format:
 /// sqlite.org/fileformat2.html#the_write_ahead_log).
 ///
-/// SQLite silently treats a frame with a wrong checksum as the end of the WAL. That is correct after a torn write, but after a
-/// bit flip it would drop acknowledged commits.
+/// SQLite silently treats a frame with a wrong checksum as the end of the WAL. That is correct after a torn write, but
+/// after a bit flip it would drop acknowledged commits.
 ///
 ///     header, A A. B B B. C x C. D.          letter: a frame of a transaction; dot: its commit; x: an invalid frame
 ///
-/// Each frame's checksum continues from the previous one. In `log.db`, a commit is synced before the next one starts. D continues
-/// from the end of C, so all of C was durable when D began, and x is corruption. Without D, x may be an unfinished write that was
-/// never acknowledged. Other later frames prove nothing, because a failed transaction can leave frames with the same salts.
+/// Each frame's checksum continues from the previous one. In `log.db`, a commit is synced before the next one starts. D
+/// continues from the end of C, so all of C was durable when D began, and x is corruption. Without D, x may be an
+/// unfinished write that was never acknowledged. Other later frames prove nothing, because a failed transaction can
+/// leave frames with the same salts.
 ///
 /// The last transaction is ambiguous. A power loss can leave a new frame header in front of a page from an earlier WAL
-/// generation, and two versions of a page can differ in one bit, such as a term that grew by one. That is indistinguishable from
-/// a bit flip. Rejecting it would stop a healthy member just when a whole cluster has lost power. Dropping it loses a transaction
-/// only if a bit flipped exactly there, and `Verification` still detects the loss of applied entries. So the transaction is
-/// dropped, and this is logged.
+/// generation, and two versions of a page can differ in one bit, such as a term that grew by one. That is
+/// indistinguishable from a bit flip. Rejecting it would stop a healthy member just when a whole cluster has lost
+/// power. Dropping it loses a transaction only if a bit flipped exactly there, and `Verification` still detects the
+/// loss of applied entries. So the transaction is dropped, and this is logged.
 ///
-/// If the file was written since boot, however, no power was lost, and a checksum that is off by a single word counts as a bit
-/// flip. A kill can cause the same pattern by splitting a write. There the WAL index (`-shm`) that the process left decides;
-/// without one, the write counts as torn.
+/// If the file was written since boot, however, no power was lost, and a checksum that is off by a single word counts
+/// as a bit flip. A kill can cause the same pattern by splitting a write. There the WAL index (`-shm`) that the process
+/// left decides; without one, the write counts as torn.
 package enum WALFile {
     package enum Verdict: Equatable, Sendable {
         /// The WAL is valid. `frames` counts the frames of committed transactions.
@@ -47,8 +48,8 @@ package enum WALFile {
     /// The root page of `hard_state`, which `0001_log_initial` creates.
     package static let hardStatePage: UInt32 = 4
 
-    /// - Parameter afterPowerLoss: Whether the machine may have lost power since the last write; nil infers it from the file's
-    ///   mtime.
+    /// - Parameter afterPowerLoss: Whether the machine may have lost power since the last write; nil infers it from the
+    ///   file's mtime.
     package static func inspect(_ path: String, afterPowerLoss: Bool? = nil) throws(StorageError) -> Verdict {
         guard let file = OpenFile(path) else {
             if errno == ENOENT { return .intact(frames: 0) }
@@ -60,8 +61,8 @@ package enum WALFile {
         return verdict
     }
 
-    /// Inspects the WAL of a state database that is about to be opened for writing. A read error counts as corruption, so that the
-    /// WAL is emptied or the member heals: the log has its changes.
+    /// Inspects the WAL of a state database that is about to be opened for writing. A read error counts as corruption,
+    /// so that the WAL is emptied or the member heals: the log has its changes.
     package static func inspect(ofState database: String) throws(StorageError) -> Verdict {
         do { return try inspect(database + "-wal", afterPowerLoss: false) } catch {
             guard case .failed(let reason) = error else { throw error }
@@ -73,7 +74,9 @@ package enum WALFile {
     ///
     /// - Parameter verdict: The result of `inspect`, which may save reading the frames again.
     package static func committedEnd(_ path: String, _ verdict: Verdict? = nil) -> WALPosition? {
-        guard let wal = OpenFile(path), case .success(let header?) = Header.parse(wal.read(0, headerBytes)) else { return nil }
+        guard let wal = OpenFile(path), case .success(let header?) = Header.parse(wal.read(0, headerBytes)) else {
+            return nil
+        }
         let frames =
             switch verdict {
             case .intact(let frames), .torn(let frames, _): frames
@@ -82,8 +85,9 @@ package enum WALFile {
         return WALPosition(generation: UInt64(header.salts.0) << 32 | UInt64(header.salts.1), frames: frames)
     }
 
-    /// Makes the last commit durable. A killed process may not have synced it, and after a failed fsync the kernel considers the
-    /// cached pages clean, so the commit is rewritten first. Call this before acknowledging or writing anything.
+    /// Makes the last commit durable. A killed process may not have synced it, and after a failed fsync the kernel
+    /// considers the cached pages clean, so the commit is rewritten first. Call this before acknowledging or writing
+    /// anything.
     ///
     /// - Parameter frames: The number of committed frames, as reported by `inspect`.
     package static func syncLastCommit(_ path: String, frames: Int) throws(StorageError) {
@@ -122,11 +126,12 @@ package enum WALFile {
         }
     }
 
-    /// Whether a checkpoint had begun to copy frames that SQLite will now drop. The WAL is synced before a checkpoint, so those
-    /// frames were corrupted later, and the database file mixes pages of two transactions.
+    /// Whether a checkpoint had begun to copy frames that SQLite will now drop. The WAL is synced before a checkpoint,
+    /// so those frames were corrupted later, and the database file mixes pages of two transactions.
     ///
-    /// This is for the state database, whose commits are not synced. Frames lost in a power failure were never checkpointed, and
-    /// neither were those of an uncommitted transaction left by a killed process. True if a frame or page cannot be read.
+    /// This is for the state database, whose commits are not synced. Frames lost in a power failure were never
+    /// checkpointed, and neither were those of an uncommitted transaction left by a killed process. True if a frame or
+    /// page cannot be read.
     package static func hasCheckpointedDroppedFrames(_ database: String) -> Bool {
         guard let file = OpenFile(database, readAheadBytes: 0), let wal = OpenFile(database + "-wal"),
             case .success(let header?) = Header.parse(wal.read(0, headerBytes))
@@ -153,7 +158,8 @@ package enum WALFile {
         return file.failure != nil || wal.failure != nil
     }
 
-    /// The offset of the last committed version of each page, and the size of the database in pages. Nil without a valid commit.
+    /// The offset of the last committed version of each page, and the size of the database in pages. Nil without a
+    /// valid commit.
     package static func committedPages(_ path: String, pageBytes: Int) -> (offsets: [UInt32: Int], count: UInt32)? {
         guard let wal = OpenFile(path), case .success(let header?) = Header.parse(wal.read(0, headerBytes)),
             header.pageBytes == pageBytes
@@ -189,8 +195,9 @@ package enum WALFile {
         /// The error of a read that returned nil before the end of the file.
         private(set) var failure: StorageError?
 
-        /// - Parameter readAheadBytes: The size of each read. A WAL can have tens of thousands of frames, so many are read at
-        ///   once, but few enough to stay in the CPU cache and to keep the allocator from mapping new pages each time.
+        /// - Parameter readAheadBytes: The size of each read. A WAL can have tens of thousands of frames, so many are
+        ///   read at once, but few enough to stay in the CPU cache and to keep the allocator from mapping new pages
+        ///   each time.
         init?(_ path: String, readAheadBytes: Int = 64 << 10) {
             self.path = path
             self.readAheadBytes = readAheadBytes
@@ -217,8 +224,11 @@ package enum WALFile {
             }
             if offset < start || offset + count > start + block.count {
                 // A bad sector further on must not hide the frames before it from a salvage.
-                let ahead = readAheadBytes > count ? try? WALFile.read(descriptor, offset, readAheadBytes, of: path) : nil
-                do { block = if let ahead { ahead } else { try WALFile.read(descriptor, offset, count, of: path) } } catch {
+                let ahead =
+                    readAheadBytes > count ? try? WALFile.read(descriptor, offset, readAheadBytes, of: path) : nil
+                do {
+                    block = if let ahead { ahead } else { try WALFile.read(descriptor, offset, count, of: path) }
+                } catch {
                     failure = error
                     return nil
                 }
@@ -242,7 +252,8 @@ package enum WALFile {
         let (end, committed, broken) = scanValidPrefix(header, wal)
         var number = end
         guard let broken else {
-            return number > committed ? .torn(frames: committed, droppedFrames: number - committed) : .intact(frames: committed)
+            return number > committed
+                ? .torn(frames: committed, droppedFrames: number - committed) : .intact(frames: committed)
         }
 
         // 2. Classify the first invalid frame: a leftover of an earlier generation, a torn write, or a bit flip.
@@ -301,20 +312,24 @@ package enum WALFile {
     /// The reason why an invalid frame cannot be a torn write, given that no power was lost; nil if it can be one.
     private static func corruptionReason(_ frame: Frame, _ link: Link, isIndexed: Bool) -> String? {
         if link.continuesChain { return "its salts are wrong, but its checksum is correct" }
-        // A killed process may have written the header but not the page. Assume that for the frames whose page versions most
-        // often differ in one word: the first frame, and the hard state page after an election.
+        // A killed process may have written the header but not the page. Assume that for the frames whose page versions
+        // most often differ in one word: the first frame, and the hard state page after an election.
         guard frame.hasCurrentSalts, frame.number > 0, frame.page != hardStatePage else { return nil }
-        // Unless the frame is known to have been complete, also ignore the words after the first page cache boundary. A kill can
-        // split the write there and leave data of an earlier generation.
+        // Unless the frame is known to have been complete, also ignore the words after the first page cache boundary. A
+        // kill can split the write there and leave data of an earlier generation.
         let start = headerBytes + frame.number * frame.bytes.count
-        let uncertainWords = isIndexed ? 0 : max(0, start + frame.bytes.count - (start / cachePageBytes + 1) * cachePageBytes) / 4
-        guard link.computed.differsByOneWord(from: link.stored, words: 2 + frame.pageBytes / 4, excludingLast: uncertainWords)
+        let uncertainWords =
+            isIndexed ? 0 : max(0, start + frame.bytes.count - (start / cachePageBytes + 1) * cachePageBytes) / 4
+        guard
+            link.computed.differsByOneWord(
+                from: link.stored, words: 2 + frame.pageBytes / 4, excludingLast: uncertainWords)
         else { return nil }
         return "its checksum is off by a single word, which indicates corruption rather than a torn write"
     }
 
-    /// The frame count in the WAL index that the previous process left (sqlite.org/walformat.html#the_wal_index_header). The
-    /// index is updated only after a commit is fully written. 0 if there is no index or it belongs to an earlier generation.
+    /// The frame count in the WAL index that the previous process left
+    /// (sqlite.org/walformat.html#the_wal_index_header). The index is updated only after a commit is fully written. 0
+    /// if there is no index or it belongs to an earlier generation.
     private static func indexedFrames(in index: String, _ header: Header) -> Int {
         guard let bytes = OpenFile(index, readAheadBytes: 0)?.read(0, 96) else { return 0 }
         // The header has two copies, to detect an unfinished update.
@@ -335,7 +350,9 @@ package enum WALFile {
         static func parse(_ bytes: [UInt8]?) -> Result<Header?, HeaderError> {
             guard let bytes, !bytes.allSatisfy({ $0 == 0 }) else { return .success(nil) }
             let magic = word(bytes, 0)
-            guard magic == 0x377f_0682 || magic == 0x377f_0683 else { return .failure(HeaderError(reason: "it is not a WAL")) }
+            guard magic == 0x377f_0682 || magic == 0x377f_0683 else {
+                return .failure(HeaderError(reason: "it is not a WAL"))
+            }
             let isBigEndian = magic == 0x377f_0683
             let pageBytes = Int(word(bytes, 8))
             guard pageBytes >= 512, pageBytes <= 65536, pageBytes & (pageBytes - 1) == 0 else {
@@ -348,7 +365,8 @@ package enum WALFile {
             }
             return .success(
                 Header(
-                    pageBytes: pageBytes, isBigEndian: isBigEndian, salts: (word(bytes, 16), word(bytes, 20)), sum: sum))
+                    pageBytes: pageBytes, isBigEndian: isBigEndian, salts: (word(bytes, 16), word(bytes, 20)), sum: sum)
+            )
         }
     }
 
@@ -400,7 +418,7 @@ package enum WALFile {
             computed = header.sum
             isHeaderAtomic = true
             endsTransaction = false
-         }
+        }
 
         init(after previous: Link, _ frame: Frame) {
             stored = frame.stored
@@ -449,11 +467,12 @@ package enum WALFile {
             }
         }
 
-        /// Whether changing a single word explains the difference. The word is in the stored checksum, or among the last `words`
-        /// words except the last `uncertainWords`.
+        /// Whether changing a single word explains the difference. The word is in the stored checksum, or among the
+        /// last `words` words except the last `uncertainWords`.
         ///
-        /// A word `n` words before the end contributes to the two sums with the Fibonacci numbers n and n - 1 as factors, modulo
-        /// 2^32. So each position takes one multiplication: of two consecutive factors, one is odd and therefore invertible.
+        /// A word `n` words before the end contributes to the two sums with the Fibonacci numbers n and n - 1 as
+        /// factors, modulo 2^32. So each position takes one multiplication: of two consecutive factors, one is odd and
+        /// therefore invertible.
         func differsByOneWord(from stored: Checksum, words: Int, excludingLast uncertainWords: Int) -> Bool {
             let difference = (first &- stored.first, second &- stored.second)
             if difference.1 == 0 { return true }
@@ -462,8 +481,11 @@ package enum WALFile {
             for position in 0..<words {
                 // The last word is in the second sum only; the one before it is in both.
                 let (one, two) = position == 0 ? (0, 1) : factors
-                let change = one & 1 == 1 ? difference.0 &* Checksum.inverse(one) : difference.1 &* Checksum.inverse(two)
-                if position >= uncertainWords, change &* one == difference.0, change &* two == difference.1 { return true }
+                let change =
+                    one & 1 == 1 ? difference.0 &* Checksum.inverse(one) : difference.1 &* Checksum.inverse(two)
+                if position >= uncertainWords, change &* one == difference.0, change &* two == difference.1 {
+                    return true
+                }
                 if position > 0 { factors = (factors.1, factors.0 &+ factors.1) }
             }
             return false
@@ -483,7 +505,9 @@ package enum WALFile {
     }
 
     /// Returns fewer than `count` bytes at the end of the file.
-    private static func read(_ descriptor: Int32, _ offset: Int, _ count: Int, of path: String) throws(StorageError) -> [UInt8] {
+    private static func read(_ descriptor: Int32, _ offset: Int, _ count: Int, of path: String) throws(StorageError)
+        -> [UInt8]
+    {
         var code: Int32 = 0
         let bytes = [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
             filled = 0

@@ -1,7 +1,8 @@
 import Glibc
 
-/// Finds the processes that block a checkpoint, through `/proc/locks`, because SQLite does not report them. A WAL reader locks
-/// one of five bytes of the `-shm` file for the duration of its transaction (sqlite.org/walformat.html#wal_locks).
+/// Finds the processes that block a checkpoint, through `/proc/locks`, because SQLite does not report them. A WAL
+/// reader locks one of five bytes of the `-shm` file for the duration of its transaction
+/// (sqlite.org/walformat.html#wal_locks).
 package enum WALReaders {
     package struct Holder: Equatable, Sendable, CustomStringConvertible {
         package let pid: Int
@@ -15,8 +16,8 @@ package enum WALReaders {
     private static let readerBytes = 123...127
     private static let writerBytes = 120...120
 
-    /// The other processes that are reading or writing `database`. Omits those that the system does not report, such as processes
-    /// in another container.
+    /// The other processes that are reading or writing `database`. Omits those that the system does not report, such as
+    /// processes in another container.
     package static func find(of database: String, writing: Bool = false) -> [Holder] {
         guard let inode = FileOperations.inode(database + "-shm") else { return [] }
         let ownPID = Int(getpid())
@@ -26,7 +27,9 @@ package enum WALReaders {
         for line in (FileOperations.readSystemFile("/proc/locks") ?? "").split(separator: "\n") {
             let fields = line.split(separator: " ")
             guard fields.count >= 8, fields[1] == "POSIX", fields[5].hasSuffix(":\(inode)") else { continue }
-            guard let pid = Int(fields[4]), pid != ownPID, !pids.contains(pid), let first = Int(fields[6]) else { continue }
+            guard let pid = Int(fields[4]), pid != ownPID, !pids.contains(pid), let first = Int(fields[6]) else {
+                continue
+            }
             let bytes = first...max(first, Int(fields[7]) ?? .max)
             if bytes.overlaps(writing ? writerBytes : readerBytes) { pids.append(pid) }
         }

@@ -3,13 +3,15 @@ import Glibc
 
 /// Compresses a SQLite file into one zstd frame with a content size and a checksum (RFC 8878), and back.
 ///
-/// Both directions use bounded memory. The target must not exist yet; it is private, is not synced, and is removed after an error.
+/// Both directions use bounded memory. The target must not exist yet; it is private, is not synced, and is removed
+/// after an error.
 package enum Zstd {
     private static let chunkBytes = 1 << 18
     /// Decompression leaves this much of the volume free.
     private static let reservedBytes = 1 << 20
 
-    package static func compress(_ path: String, to target: String, _ cancellation: CancellationToken? = nil) throws(StorageError)
+    package static func compress(_ path: String, to target: String, _ cancellation: CancellationToken? = nil)
+        throws(StorageError)
     {
         try compress(try Source(path).input, to: target, cancellation)
     }
@@ -21,7 +23,9 @@ package enum Zstd {
         fileprivate let readBytes: (_ offset: Int, _ count: Int) throws(StorageError) -> [UInt8]
 
         /// - Parameter path: Names the bytes in errors.
-        package init(path: String, size: Int, read: @escaping (_ offset: Int, _ count: Int) throws(StorageError) -> [UInt8]) {
+        package init(
+            path: String, size: Int, read: @escaping (_ offset: Int, _ count: Int) throws(StorageError) -> [UInt8]
+        ) {
             self.path = path
             self.size = size
             readBytes = read
@@ -34,7 +38,9 @@ package enum Zstd {
         }
     }
 
-    package static func compress(_ source: Input, to target: String, _ cancellation: CancellationToken?) throws(StorageError) {
+    package static func compress(_ source: Input, to target: String, _ cancellation: CancellationToken?)
+        throws(StorageError)
+    {
         let path = source.path
         guard let context = ZSTD_createCCtx() else { throw .failed("cannot compress \(path): out of memory") }
         defer { ZSTD_freeCCtx(context) }
@@ -48,7 +54,8 @@ package enum Zstd {
         }
     }
 
-    /// The file is untrusted. No more is written than it declares, and nothing unless that fits and begins like a database.
+    /// The file is untrusted. No more is written than it declares, and nothing unless that fits and begins like a
+    /// database.
     ///
     /// - Throws: `corrupted`, with `path`, if the file is truncated, corrupt or anything but such a frame.
     package static func decompress(_ path: String, to target: String, _ cancellation: CancellationToken? = nil)
@@ -64,11 +71,14 @@ package enum Zstd {
         let declared = ZSTD_getFrameContentSize(start, start.count)
         // The two largest numbers stand for "unknown" and "invalid".
         guard declared != .max else { throw .rejected("\(path) does not declare its size; decompress it with zstd -d") }
-        guard let size = Int(exactly: declared), size > 0 else { throw corruption("the header is truncated or invalid") }
+        guard let size = Int(exactly: declared), size > 0 else {
+            throw corruption("the header is truncated or invalid")
+        }
         let directory = FileOperations.directoryOf(target)
         if let free = FileOperations.freeBytes(directory), size > free - reservedBytes {
             throw .diskFull(
-                "\(path) expands to \(size) bytes, but \(directory) has \(free); free some space if that size is plausible")
+                "\(path) expands to \(size) bytes, but \(directory) has \(free); free some space if that size is plausible"
+            )
         }
         var consumed = 0
         var produced = 0
@@ -84,7 +94,9 @@ package enum Zstd {
             produced += output.pos
             guard produced <= size else { throw corruption("it expands beyond the size that it declares") }
             if result == 0, consumed < source.size { throw corruption("other data follows it") }
-            if result == 0 ? produced < size : input.size == 0 && output.pos == 0 { throw corruption("it is truncated") }
+            if result == 0 ? produced < size : input.size == 0 && output.pos == 0 {
+                throw corruption("it is truncated")
+            }
             return result == 0
         }
     }

@@ -14,14 +14,16 @@ package enum Schema {
             zip(files, files.dropFirst()).allSatisfy { $0.number < $1.number },
             "schema: the last migration is the latest")
         let id = letters.utf8.reduce(Int32(0)) { $0 << 8 | Int32($1) }
-        return files.map { Migration(number: $0.number, format: $0.format, title: $0.title, sql: $0.sql, applicationID: id) }
+        return files.map {
+            Migration(number: $0.number, format: $0.format, title: $0.title, sql: $0.sql, applicationID: id)
+        }
     }
 
     /// The `FormatVersion` of a state database with this schema number; nil if the number is unknown.
     package static func format(ofState number: Int) -> Int? { state.first { $0.number == number }?.format }
 
-    /// Whether `schema_migrations` is our table and nothing else. A view, a virtual table or a generated column of that name would run
-    /// the file's own SQL.
+    /// Whether `schema_migrations` is our table and nothing else. A view, a virtual table or a generated column of that
+    /// name would run the file's own SQL.
     static func canReadVersion(_ objects: [SchemaObject]) -> Bool {
         let name = "schema_migrations"
         let ours = SchemaObject(
@@ -32,10 +34,11 @@ package enum Schema {
 
     /// Rejects a database whose application ID or schema number is not in `catalogue`, without writing anything.
     ///
-    /// Reading a WAL would change its `-shm` file, so only the main file is read. Whatever else is wrong with it is reported when it
-    /// is opened.
+    /// Reading a WAL would change its `-shm` file, so only the main file is read. Whatever else is wrong with it is
+    /// reported when it is opened.
     package static func requireKnownNumber(of path: String, _ catalogue: [Migration]) throws(StorageError) {
-        guard (try? FileOperations.requireFile(path, followLinks: true)) != nil, let file = try? Connection(path, as: .immutable)
+        guard (try? FileOperations.requireFile(path, followLinks: true)) != nil,
+            let file = try? Connection(path, as: .immutable)
         else { return }
         defer { file.close() }
         guard let objects = try? SchemaObject.all(in: file), canReadVersion(objects) else { return }
@@ -59,8 +62,8 @@ package enum Schema {
         package var dangerous: [String] = []
     }
 
-    /// Compares the file with the catalogue up to the file's schema version. Reads only the schema table first, so that a view
-    /// substituted for a table cannot run.
+    /// Compares the file with the catalogue up to the file's schema version. Reads only the schema table first, so that
+    /// a view substituted for a table cannot run.
     ///
     /// - Throws: `rejected` if the schema is newer than this program or missing.
     package static func compare(
@@ -68,7 +71,8 @@ package enum Schema {
     ) throws(StorageError) -> Difference {
         let found = try SchemaObject.all(in: connection)
         guard found.contains(where: { $0.label == migrationsTable }) else {
-            throw .rejected("\(connection.path) is a SQLite file, but not an etclite database: it has no table schema_migrations")
+            throw .rejected(
+                "\(connection.path) is a SQLite file, but not an etclite database: it has no table schema_migrations")
         }
         guard canReadVersion(found) else { return Difference(mismatched: [migrationsTable]) }
         let version = try Migrator.requireKnown(connection, catalogue)
@@ -95,8 +99,8 @@ package enum Schema {
 
     private static let migrationsTable = "table schema_migrations"
 
-    /// The latest schema of each file, keyed by its last migration, and cached because every start needs it. An entry that
-    /// could not be built is absent; the caller then builds it again and gets the error.
+    /// The latest schema of each file, keyed by its last migration, and cached because every start needs it. An entry
+    /// that could not be built is absent; the caller then builds it again and gets the error.
     private static let latestSchemas: [Migration: [SchemaObject]] = {
         var latestSchemas: [Migration: [SchemaObject]] = [:]
         for catalogue in [log, state, history] {
@@ -123,7 +127,8 @@ package enum Schema {
                 reason: "etclite did not create it, and it could change what is stored; drop it, or restore a backup")
         }
         guard let object = difference.mismatched.first else { return }
-        throw .corrupted(file: connection.path, location: "the schema, \(object)", reason: "it is missing or was modified")
+        throw .corrupted(
+            file: connection.path, location: "the schema, \(object)", reason: "it is missing or was modified")
     }
 }
 

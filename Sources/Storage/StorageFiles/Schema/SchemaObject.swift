@@ -17,7 +17,9 @@ package struct SchemaObject: Equatable, Sendable {
             throw .corrupted(file: connection.path, location: "the schema", reason: "the text encoding is not UTF-8")
         }
         let rows = try connection.prepare("SELECT type, name, tbl_name, sql FROM sqlite_schema")
-        return try rows.mapRows { SchemaObject(type: $0.text(0), name: $0.text(1), table: $0.text(2), sql: $0.bytes(3)) }
+        return try rows.mapRows {
+            SchemaObject(type: $0.text(0), name: $0.text(1), table: $0.text(2), sql: $0.bytes(3))
+        }
     }
 
     /// Whether both define the same object, apart from comments and the amount of white space.
@@ -55,15 +57,16 @@ package struct SchemaObject: Equatable, Sendable {
     }
 
     /// The tables that `ANALYZE` creates, exactly as it creates them (sqlite.org/fileformat2.html#stat1tab).
-    package static let statisticsTables = [("sqlite_stat1", "tbl,idx,stat"), ("sqlite_stat4", "tbl,idx,neq,nlt,ndlt,sample")].map
-    {
+    package static let statisticsTables = [
+        ("sqlite_stat1", "tbl,idx,stat"), ("sqlite_stat4", "tbl,idx,neq,nlt,ndlt,sample"),
+    ].map {
         SchemaObject(type: "table", name: $0.0, table: $0.0, sql: Array("CREATE TABLE \($0.0)(\($0.1))".utf8))
     }
 
     /// Whether an object that no migration creates leaves the results of our statements unchanged.
     ///
-    /// True for an operator's own table or view, and for an index on plain columns. A unique index or an index on an expression
-    /// can make a write fail on one member, or make `INSERT OR REPLACE` delete a row.
+    /// True for an operator's own table or view, and for an index on plain columns. A unique index or an index on an
+    /// expression can make a write fail on one member, or make `INSERT OR REPLACE` delete a row.
     func isInert(ourTables: Set<String>) -> Bool {
         let isOnOurTable = ourTables.contains(table.lowercased())
         if type == "index", sql.isEmpty { return name.hasPrefix("sqlite_autoindex_\(table)_") && !isOnOurTable }

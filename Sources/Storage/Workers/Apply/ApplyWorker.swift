@@ -9,11 +9,12 @@ import StorageFiles
 import Synchronization
 import V2Store
 
-/// The work of the apply thread, which owns the applied state. It applies committed entries, runs queries between them, and passes
-/// write buffers to the flush thread.
+/// The work of the apply thread, which owns the applied state. It applies committed entries, runs queries between them,
+/// and passes write buffers to the flush thread.
 ///
-/// All work arrives through one queue and all its own results leave through another, so the loop sees them in a consistent
-/// order. The result of a detached read arrives later than the entries that it reflects, possibly after further ones.
+/// All work arrives through one queue and all its own results leave through another, so the loop sees them in a
+/// consistent order. The result of a detached read arrives later than the entries that it reflects, possibly after
+/// further ones.
 ///
 /// `@unchecked Sendable`: confined to the thread that calls `step`, except for `submit` and the atomics.
 package final class ApplyWorker: @unchecked Sendable {
@@ -92,7 +93,8 @@ package final class ApplyWorker: @unchecked Sendable {
         self.settings = settings
         self.host = host
         outbox = ApplyOutbox(host: host)
-        queries = StateQueries(stateMachine, reader, flushWorker: flushWorker, detached: detached, outbox: outbox, host: host)
+        queries = StateQueries(
+            stateMachine, reader, flushWorker: flushWorker, detached: detached, outbox: outbox, host: host)
     }
 
     package func submit(_ item: Item) {
@@ -100,7 +102,8 @@ package final class ApplyWorker: @unchecked Sendable {
         host.submit(toApply: item)
     }
 
-    /// Whether so much is queued that no more entries should be dispatched. They are in the log and need not occupy memory too.
+    /// Whether so much is queued that no more entries should be dispatched. They are in the log and need not occupy
+    /// memory too.
     package var isBacklogged: Bool { queuedBytes.load(ordering: .relaxed) > settings.maxQueuedBytes }
 
     /// A removed subtree larger than this is not subtracted from the state hash while clients wait.
@@ -135,7 +138,8 @@ package final class ApplyWorker: @unchecked Sendable {
         }
         assert(queue.isEmpty || !isRunning, "apply: items wait only for the flush thread")
         assert(stateMachine.hasChanges == (bufferingSince != nil), "apply: each change has a flush ahead of it")
-        // While changes are buffered, the thread must wake up to flush them in time, and a waiting query may be cancelled.
+        // While changes are buffered, the thread must wake up to flush them in time, and a waiting query may be
+        // cancelled.
         let isIdle = bufferingSince == nil && !queries.hasWaiters && unapplied.isEmpty
         return .wait(until: isIdle ? nil : host.monotonic + Int64(FlushPolicy.ageMilliseconds) * 1_000_000)
     }
@@ -183,8 +187,8 @@ package final class ApplyWorker: @unchecked Sendable {
         flushWorker.handoff.requestSwap()
     }
 
-    /// Reopens the state from the snapshot. Buffered changes are discarded with the old state, because the snapshot includes
-    /// them.
+    /// Reopens the state from the snapshot. Buffered changes are discarded with the old state, because the snapshot
+    /// includes them.
     private func finishInstall(_ manifest: CopyManifest) throws(StorageError) {
         let statePath = settings.directory.stateDatabase
         reader = try StateReader(path: statePath, as: .reader)
@@ -218,8 +222,8 @@ package final class ApplyWorker: @unchecked Sendable {
         try detached.resume(stateMachine)
     }
 
-    /// Splits entries into chunks of bounded size, because their changes and the values that they replace stay in memory until
-    /// they are flushed.
+    /// Splits entries into chunks of bounded size, because their changes and the values that they replace stay in
+    /// memory until they are flushed.
     private static func chunks(_ entries: [LogEntry]) -> [ArraySlice<LogEntry>] {
         if entries.bytes <= chunkBytes { return [entries[...]] }
         var chunks: [ArraySlice<LogEntry>] = []
@@ -240,7 +244,8 @@ package final class ApplyWorker: @unchecked Sendable {
     /// A buffer exceeds its limits by at most one chunk, and each of a chunk's small changes may dirty a page.
     private static let chunkBytes = 256 << 10
 
-    /// Called between batches. If the write buffer is full, starts a flush, posts the results so far and blocks if flushing lags.
+    /// Called between batches. If the write buffer is full, starts a flush, posts the results so far and blocks if
+    /// flushing lags.
     private func flushIfFull() throws(StorageError) {
         guard flushPolicy.isFull else { return }
         try reader.endRead()
@@ -253,7 +258,8 @@ package final class ApplyWorker: @unchecked Sendable {
 
     /// During a stall, committed entries would otherwise keep all the values that they replace in memory.
     private var isOutOfMemory: Bool {
-        stateMachine.bufferedBytes > max(settings.maxQueuedBytes, stateMachine.maxResponseBytes) && flushWorker.isStalled
+        stateMachine.bufferedBytes > max(settings.maxQueuedBytes, stateMachine.maxResponseBytes)
+            && flushWorker.isStalled
     }
 
     private func applyQueued() throws(StorageError) {
@@ -289,8 +295,11 @@ package final class ApplyWorker: @unchecked Sendable {
             trickle.recordWrite(at: entryStart)
             if case .mvcc(_, let events, _) = outcome { bufferedDeletions += events.count { $0.isDeletion } }
             loadedBytes += max(0, outcome.bytes - entry.payload.size)
-            // Small entries can load large values, which must pile up neither ahead of the event loop nor in the write buffer.
-            if loadedBytes > ApplyWorker.maxLoadedBytes || stateMachine.bufferedBytes - bufferedAtStart > ApplyWorker.maxGrowth {
+            // Small entries can load large values, which must pile up neither ahead of the event loop nor in the write
+            // buffer.
+            if loadedBytes > ApplyWorker.maxLoadedBytes
+                || stateMachine.bufferedBytes - bufferedAtStart > ApplyWorker.maxGrowth
+            {
                 unwritten.store(stateMachine.unflushedBytes, ordering: .relaxed)
                 emitBatch()
                 outbox.postWithBackpressure(bytes: exchange(&loadedBytes, with: 0))

@@ -6,7 +6,8 @@ import StateStore
 import StorageFiles
 import V2Store
 
-/// The readers that have their own threads and connections, as the apply thread sees them. They post their results themselves.
+/// The readers that have their own threads and connections, as the apply thread sees them. They post their results
+/// themselves.
 package protocol DetachedReads: AnyObject {
     /// Closes all connections until `resume`. The readers are suspended at first.
     func suspend()

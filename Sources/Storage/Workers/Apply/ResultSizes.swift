@@ -25,7 +25,9 @@ extension AppliedOutcome {
         case .expired(let events): return events.reduce(0) { $0 + ($1.previous?.value.count ?? 0) }
         case .mvcc(let outcome, let events, _):
             let response = if case .success(.operation(let result)) = outcome { result.bytes } else { 0 }
-            return events.reduce(response) { $0 + $1.state.key.count + $1.state.value.count + ($1.previous?.value.count ?? 0) }
+            return events.reduce(response) {
+                $0 + $1.state.key.count + $1.state.value.count + ($1.previous?.value.count ?? 0)
+            }
         default: return 0
         }
     }

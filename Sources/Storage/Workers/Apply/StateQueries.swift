@@ -25,11 +25,13 @@ package enum StateQuery: Sendable {
     case flush
     /// Flushes all applied changes, reclaims free space and calls the closure.
     case vacuum(awaitsCompaction: Bool, @Sendable () -> Void)
-    /// Calls the closure with the applied position once that is flushed; with nil if the flush stalls or the wait is cancelled.
+    /// Calls the closure with the applied position once that is flushed; with nil if the flush stalls or the wait is
+    /// cancelled.
     case awaitFlush(CancellationToken, @Sendable (HistoryPosition?) -> Void)
 }
 
-/// Answers queries on the apply thread. Those that are too large for it wait for a flush, and then go to `DetachedReads`.
+/// Answers queries on the apply thread. Those that are too large for it wait for a flush, and then go to
+/// `DetachedReads`.
 final class StateQueries {
     private enum FlushWaiter {
         case flush
@@ -54,8 +56,8 @@ final class StateQueries {
         let isRecursive: Bool
     }
 
-    /// Listings that exceeded the budget, and until when not to try them on this thread: a failed attempt uses up the whole
-    /// budget.
+    /// Listings that exceeded the budget, and until when not to try them on this thread: a failed attempt uses up the
+    /// whole budget.
     private var tooLarge: [ListingKey: MonotonicTime] = [:]
     private static let maxTooLargeEntries = 256
     private static let tooLargeNanoseconds: Int64 = 10_000_000_000
@@ -114,7 +116,8 @@ final class StateQueries {
             let compacted = awaitsCompaction ? stateMachine.revisions.compacted : 0
             flushWaiters.append((stateMachine.applied.index, .vacuum(compacted: compacted, done)))
         case .awaitFlush(let cancellation, let done):
-            flushWaiters.append((stateMachine.applied.index, .query(StateMark(stateMachine.state).position, cancellation, done)))
+            flushWaiters.append(
+                (stateMachine.applied.index, .query(StateMark(stateMachine.state).position, cancellation, done)))
         }
     }
 
@@ -147,7 +150,8 @@ final class StateQueries {
         switch try stateMachine.tree.get(listing.path, recursive: listing.isRecursive, within: &budget) {
         case .success(let result):
             outbox.append(
-                .read(number: listing.number, ReadResult(.found(result), index: stateMachine.tree.index)), bytes: result.bytes)
+                .read(number: listing.number, ReadResult(.found(result), index: stateMachine.tree.index)),
+                bytes: result.bytes)
         case .failure(let error):
             outbox.append(.read(number: listing.number, ReadResult(.rejected(error), index: stateMachine.tree.index)))
         case nil: return false
@@ -204,7 +208,8 @@ final class StateQueries {
                 let keys = try stateMachine.keys(for: query, below: responseLimit)
                 append(keys == nil ? .tooManyLeaseKeys(query) : .leaseKeys(query, keys))
             case .query(let position, _, let done) where index <= stateMachine.flushed.index: done(position)
-            case .query(_, let cancellation, let done) where flushWorker.isStalled || cancellation.isCancelled: done(nil)
+            case .query(_, let cancellation, let done) where flushWorker.isStalled || cancellation.isCancelled:
+                done(nil)
             case .flush, .vacuum, .listing, .leaseKeys, .query: rest.append((index, waiter))
             }
         }

@@ -8,16 +8,18 @@ import StorageFiles
 import Synchronization
 import V2Store
 
-/// The work of the flush thread, which owns the writing connection of `tree.db`. It commits one write buffer at a time, and checkpoints,
-/// compacts and vacuums the file.
+/// The work of the flush thread, which owns the writing connection of `tree.db`. It commits one write buffer at a time,
+/// and checkpoints, compacts and vacuums the file.
 ///
 /// `@unchecked Sendable`: the variables are confined to the thread that calls `step`; the constants are thread-safe.
 package final class FlushWorker: @unchecked Sendable {
     package enum Item: Sendable {
         case write(WriteBuffer)
-        /// A value to deallocate. No client waits for this thread, which lowered the p99 of PUTs at 64 connections from 12 ms to 8.
+        /// A value to deallocate. No client waits for this thread, which lowered the p99 of PUTs at 64 connections from
+        /// 12 ms to 8.
         case free(any Sendable)
-        /// Checkpoints regardless of the WAL's size, repeatedly if necessary, until the state is durable up to the index.
+        /// Checkpoints regardless of the WAL's size, repeatedly if necessary, until the state is durable up to the
+        /// index.
         case makeDurable(upTo: Index)
         /// Replaces the file with the staged snapshot.
         case swap
@@ -74,8 +76,8 @@ package final class FlushWorker: @unchecked Sendable {
     private let free = Atomic<Int>(0)
     private let exempt = Atomic<Bool>(false)
     private let deletionStalled = Atomic<Bool>(false)
-    /// The index up to which the state must become durable. Remembered because without new writes the request would not be
-    /// repeated.
+    /// The index up to which the state must become durable. Remembered because without new writes the request would not
+    /// be repeated.
     private var durabilityTarget: Index?
     /// Whether a forced checkpoint is outstanding: it has not been tried yet, or a reader or a full disk blocked it.
     private var retriesCheckpoint: Bool
@@ -127,8 +129,8 @@ package final class FlushWorker: @unchecked Sendable {
 
     package func submit(_ item: Item) { host.submit(toFlush: item) }
 
-    /// Reclaims free space step by step, then calls `done` on any thread. Under load it is called after a short time, with only part
-    /// of the space reclaimed, and at once if flushing is stalled.
+    /// Reclaims free space step by step, then calls `done` on any thread. Under load it is called after a short time,
+    /// with only part of the space reclaimed, and at once if flushing is stalled.
     ///
     /// - Parameter compacted: A flushed compaction revision whose rows must be deleted first; 0 for none.
     package func vacuum(after compacted: Int64, done: @escaping @Sendable () -> Void) {
@@ -154,14 +156,17 @@ package final class FlushWorker: @unchecked Sendable {
         releaseWaitersIfStalled()
     }
 
-    /// The policy for a buffer of this size, given the free disk space and the recent flushes. Callable from any thread.
+    /// The policy for a buffer of this size, given the free disk space and the recent flushes. Callable from any
+    /// thread.
     func policy(changes: Int, bytes: Int) -> FlushPolicy {
         FlushPolicy(
             changes: changes, bytes: bytes, bytesAllowed: maxBufferBytes.load(ordering: .relaxed),
-            overheadPerChange: overhead.load(ordering: .relaxed), historyBytesAllowed: maxRecordedBytes.load(ordering: .relaxed))
+            overheadPerChange: overhead.load(ordering: .relaxed),
+            historyBytesAllowed: maxRecordedBytes.load(ordering: .relaxed))
     }
 
-    /// The disk space needed by a checkpoint that a reader or a full disk is delaying; otherwise 0. Callable from any thread.
+    /// The disk space needed by a checkpoint that a reader or a full disk is delaying; otherwise 0. Callable from any
+    /// thread.
     var bytesNeeded: Int { needed.load(ordering: .relaxed) }
 
     package func beginShutdown() {
@@ -169,7 +174,8 @@ package final class FlushWorker: @unchecked Sendable {
         host.wake(.flush)
     }
 
-    /// The size of the database's pages at the last commit, including those still in the WAL, and the size of its free pages.
+    /// The size of the database's pages at the last commit, including those still in the WAL, and the size of its free
+    /// pages.
     package var bytes: (total: Int, free: Int) { (total.load(ordering: .relaxed), free.load(ordering: .relaxed)) }
 
     /// `QuotaRecord.isExempt`. Callable from any thread.
@@ -178,7 +184,8 @@ package final class FlushWorker: @unchecked Sendable {
     /// The next flush records the exemption. Callable from any thread.
     package func exemptFromCap() { exempt.store(true, ordering: .relaxed) }
 
-    /// Whether a large deletion does not fit on the disk, although the databases have reclaimed their space. Callable from any thread.
+    /// Whether a large deletion does not fit on the disk, although the databases have reclaimed their space. Callable
+    /// from any thread.
     package var isDeletionStalled: Bool { deletionStalled.load(ordering: .relaxed) }
 
     /// Whether flushing is stalled, in which case callers must not wait for the flush in progress.
@@ -187,7 +194,9 @@ package final class FlushWorker: @unchecked Sendable {
     /// The backlog for `PacingRule`. Only for the thread that calls `step`.
     package var backlog: Double { isBehind ? 1 : bufferBacklog.withLock { $0 } }
 
-    private var isBehind: Bool { mustAbandonWrite || !vacuumWaiters.isEmpty || isCompacting && compactionReport.isOvertaken }
+    private var isBehind: Bool {
+        mustAbandonWrite || !vacuumWaiters.isEmpty || isCompacting && compactionReport.isOvertaken
+    }
 
     /// Inspects the files and the free space, then handles the items, or else runs the maintenance that is due.
     package func step(_ items: [Item]) throws(StorageError) -> NextStep {
@@ -262,9 +271,11 @@ package final class FlushWorker: @unchecked Sendable {
     private func inspectSpace() throws(StorageError) {
         store.limitFreeze(at: host.monotonic)
         try measureSpace(isBlocked: false)
-        // Another program may take the space of a truncated WAL, and the much larger free part of the file could never be returned.
+        // Another program may take the space of a truncated WAL, and the much larger free part of the file could never
+        // be returned.
         if store.needsVacuum { return }
-        // Under load, flushes must not wait for a reader; `checkpoint` notices when it ends, and `vacuum` does when idle.
+        // Under load, flushes must not wait for a reader; `checkpoint` notices when it ends, and `vacuum` does when
+        // idle.
         if store.blockedWALBytes == 0, store.isWALFileTooLong, store.budget.walBytes < Self.ampleWALBudgetBytes {
             try reclaimSpace()
         }
@@ -277,13 +288,14 @@ package final class FlushWorker: @unchecked Sendable {
         try store.setBudget(host.spaceBudget(diskOf: settings.directory.path))
         maxBufferBytes.store(min(store.budget.walBytes, settings.maxBufferBytes), ordering: .relaxed)
         maxRecordedBytes.store(store.history?.maxFlushBytes ?? .max, ordering: .relaxed)
-        let bytes = try isBlocked || store.blockedWALBytes > 0 ? store.checkpointGrowthBytes() + SpaceBudget.headroomBytes : 0
+        let bytes =
+            try isBlocked || store.blockedWALBytes > 0 ? store.checkpointGrowthBytes() + SpaceBudget.headroomBytes : 0
         needed.store(bytes, ordering: .relaxed)
         readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget, host: host)
     }
 
-    /// Like `handle`, while the files are missing and the thread may no longer wait for them. A write buffer is dropped, because
-    /// the log has its entries.
+    /// Like `handle`, while the files are missing and the thread may no longer wait for them. A write buffer is
+    /// dropped, because the log has its entries.
     private func handleWithoutFiles(_ item: Item) throws(StorageError) -> Bool {
         switch item {
         case .swap: return try swap()
@@ -318,11 +330,13 @@ package final class FlushWorker: @unchecked Sendable {
         }
     }
 
-    /// A vacuum ends with a checkpoint and its syncs, which must not follow each flush of a trickle, nor each of its pauses.
+    /// A vacuum ends with a checkpoint and its syncs, which must not follow each flush of a trickle, nor each of its
+    /// pauses.
     private var isIdleVacuumDue: Bool {
         if hasBufferedChanges.load(ordering: .relaxed) { return false }
         let walBytes = FileOperations.size(settings.directory.stateDatabase + "-wal") ?? 0
-        return store.needsVacuum || walBytes >= Self.worthwhileWALBytes || host.monotonic - writeStart >= Self.longIdleNanoseconds
+        return store.needsVacuum || walBytes >= Self.worthwhileWALBytes
+            || host.monotonic - writeStart >= Self.longIdleNanoseconds
     }
 
     private static let worthwhileWALBytes = 1 << 20
@@ -333,7 +347,9 @@ package final class FlushWorker: @unchecked Sendable {
         let isVacuumed = !needsVacuum && !isCompacting && !hasPinnedRows
         let now = host.monotonic
         // A compaction that a reader, a transfer or a full disk holds up may take any time.
-        vacuumWaiters.complete { isVacuumed || now >= $0.deadline && (!isCompacting || store.isCompacted(upTo: $0.compacted)) }
+        vacuumWaiters.complete {
+            isVacuumed || now >= $0.deadline && (!isCompacting || store.isCompacted(upTo: $0.compacted))
+        }
     }
 
     private var waitMilliseconds: Int? {
@@ -345,8 +361,8 @@ package final class FlushWorker: @unchecked Sendable {
         return needsVacuum ? FlushWorker.vacuumDelayMilliseconds : nil
     }
 
-    /// Gives a compaction as much time as the flushes take. It normally gets that in the pauses between them; without pauses, it
-    /// would fall further and further behind.
+    /// Gives a compaction as much time as the flushes take. It normally gets that in the pauses between them; without
+    /// pauses, it would fall further and further behind.
     private func compact(afterFlushOf nanoseconds: Int64) throws(StorageError) {
         repeat { try compact() } while isCompacting && compactionDebt > 0 && !mustAbandonWrite
         compactionDebt = isCompacting ? min(nanoseconds, Self.maxCompactionDebt) : 0
@@ -376,7 +392,8 @@ package final class FlushWorker: @unchecked Sendable {
                 host.monotonic - start > StepSize.targetNanoseconds / 2
             }
             compactionReport.recordStep(
-                of: compacted, since: start, deletedRows: store.compactedRows - rows, isLast: !isCompacting && !hasPinnedRows,
+                of: compacted, since: start, deletedRows: store.compactedRows - rows,
+                isLast: !isCompacting && !hasPinnedRows,
                 host: host)
             if isCompacting { try checkpoint(force: false) }
         } catch .diskFull {
@@ -392,7 +409,8 @@ package final class FlushWorker: @unchecked Sendable {
         try checkpoint(force: false)
         isVacuuming = try vacuumStep(isIdle: true)
         if !isVacuuming, store.needsVacuum {
-            // The step did not fit on the disk. A small one may fit at the start of the WAL file, unless that is truncated first.
+            // The step did not fit on the disk. A small one may fit at the start of the WAL file, unless that is
+            // truncated first.
             try checkpoint(force: true)
             vacuumPages.restartAtMinimum()
             isVacuuming = try vacuumStep(isIdle: true)
@@ -438,7 +456,8 @@ package final class FlushWorker: @unchecked Sendable {
             try store.assessQuota(capBytes: settings.capBytes)
             try store.measureSize()
         } catch {
-            // Both steps are idempotent, and there is no state to read until they succeed. The next start would repeat them too.
+            // Both steps are idempotent, and there is no state to read until they succeed. The next start would repeat
+            // them too.
             guard error.writeStall != nil, !isShuttingDown.load(ordering: .relaxed) else { throw error }
             retry.pause(from: host.monotonic)
             return false
@@ -473,7 +492,9 @@ package final class FlushWorker: @unchecked Sendable {
             let written = try store.measureWrittenBytes { () throws(StorageError) in
                 removedHash = try host.write(buffer, to: store)
             }
-            if !buffer.hasLargeDeletion { overhead.store(policy.measuredOverhead(writtenBytes: written), ordering: .relaxed) }
+            if !buffer.hasLargeDeletion {
+                overhead.store(policy.measuredOverhead(writtenBytes: written), ordering: .relaxed)
+            }
             host.post([.commitDuration(nanoseconds: UInt64(host.monotonic - start), isLog: false)])
         }
         deletionStalled.store(buffer.hasLargeDeletion && retry.reported == .diskFull, ordering: .relaxed)
@@ -482,7 +503,9 @@ package final class FlushWorker: @unchecked Sendable {
         // The log still has the entries, and the next start applies them again.
         case .abandoned: break
         case .done:
-            if isLong { host.logEvent(.largeDeletionFinished(keys: deletedKeys, nanoseconds: host.monotonic - writeStart)) }
+            if isLong {
+                host.logEvent(.largeDeletionFinished(keys: deletedKeys, nanoseconds: host.monotonic - writeStart))
+            }
             handoff.recordCommit(removedHash)
         }
         return result != .stalled

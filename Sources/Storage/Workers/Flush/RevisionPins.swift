@@ -34,8 +34,8 @@ package final class RevisionPins: Sendable {
         state.withLock { state in state.held[revision] = state.held[revision].flatMap { $0 > 1 ? $0 - 1 : nil } }
     }
 
-    /// Returns the revision up to which the rows of a compaction at `revision` may be deleted now. Earlier revisions are
-    /// unavailable from then on.
+    /// Returns the revision up to which the rows of a compaction at `revision` may be deleted now. Earlier revisions
+    /// are unavailable from then on.
     func claimRemovable(of revision: Int64) -> Int64 {
         state.withLock { state in
             let removable = min(revision, max(state.held.keys.min() ?? revision, state.removedBefore))

@@ -9,7 +9,8 @@ import Synchronization
 /// `@unchecked Sendable`: confined to the flush thread, except for `requests` and `onForgetting`.
 package final class StateEraser: @unchecked Sendable {
     private struct Request {
-        /// A client gets an error if the pass is held up. The `Forgetter` waits, also for the transfers of earlier states.
+        /// A client gets an error if the pass is held up. The `Forgetter` waits, also for the transfers of earlier
+        /// states.
         let isClient: Bool
         let done: @Sendable (Unavailable?) -> Void
         /// Whether the request is older than the current pass.
@@ -86,7 +87,9 @@ package final class StateEraser: @unchecked Sendable {
             if try advance(store) { lastProgress = now } else { notBefore = host.monotonic + Self.retryNanoseconds }
         }
         guard now - lastProgress > Self.clientTimeoutNanoseconds else { return }
-        failClients(.failed("a long read or a full disk keeps deleted values in tree.db; remove the cause, and defragment again"))
+        failClients(
+            .failed(
+                "a long read or a full disk keeps deleted values in tree.db; remove the cause, and defragment again"))
     }
 
     /// Returns false if the pass is held up.

@@ -1,7 +1,7 @@
 /// The amount of work in one step of background maintenance, adjusted so that a step does not hold up flushes for long.
 ///
-/// A fixed amount would not do: moving a page takes microseconds in a small cached file, and milliseconds on a cold disk or with a
-/// long freelist.
+/// A fixed amount would not do: moving a page takes microseconds in a small cached file, and milliseconds on a cold
+/// disk or with a long freelist.
 struct StepSize {
     private(set) var count: Int
     private let limits: ClosedRange<Int>
@@ -12,7 +12,7 @@ struct StepSize {
     init(_ limits: ClosedRange<Int>) {
         count = max(limits.lowerBound, limits.upperBound / 16)
         self.limits = limits
-     }
+    }
 
     mutating func restartAtMinimum() { count = limits.lowerBound }
 

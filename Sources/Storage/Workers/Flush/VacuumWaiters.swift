@@ -3,7 +3,8 @@ import Synchronization
 
 /// The requests that wait for the flush thread to reclaim space: defragmentations and physical compactions.
 ///
-/// They bypass that thread's inbox, where they would wait behind a write that a full disk has stalled. Callable from any thread.
+/// They bypass that thread's inbox, where they would wait behind a write that a full disk has stalled. Callable from
+/// any thread.
 package final class VacuumWaiters: Sendable {
     struct Waiter: Sendable {
         /// Applies once the compaction at `compacted` is complete.

@@ -2,16 +2,17 @@ import Codec
 
 /// Sizes the steps of a log compaction, which run between commits.
 ///
-/// Under load a step frees about twice what was appended since the last one. Half of its pages are then reused before a checkpoint
-/// writes them; freeing many at once would leave that checkpoint hundreds of scattered pages. Old entries may have left the kernel's
-/// cache, so a step also ends after a time, unless the compaction has fallen behind.
+/// Under load a step frees about twice what was appended since the last one. Half of its pages are then reused before a
+/// checkpoint writes them; freeing many at once would leave that checkpoint hundreds of scattered pages. Old entries
+/// may have left the kernel's cache, so a step also ends after a time, unless the compaction has fallen behind.
 struct LogCompactionPace {
     private static let stepNanoseconds: Int64 = 5_000_000
     private static let minStepBytes = 128 << 10
     private static let idleStepBytes = 1 << 20
 
     private var notBefore = MonotonicTime.min
-    /// The bytes appended since the running compaction began and since its last step, and those that the next step must free.
+    /// The bytes appended since the running compaction began and since its last step, and those that the next step must
+    /// free.
     private var appended = 0
     private var recent = 0
     private(set) var debt = 0

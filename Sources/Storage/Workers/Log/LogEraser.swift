@@ -22,7 +22,8 @@ package final class LogEraser: @unchecked Sendable {
     /// In nanoseconds.
     private let retention: Int64
     private var nextExpiry: MonotonicTime
-    /// The commit index at each of the last expiries. It tells the age of entries that a wrong clock has dated in the future.
+    /// The commit index at each of the last expiries. It tells the age of entries that a wrong clock has dated in the
+    /// future.
     private var earlierCommits: [Index] = []
     private var notBefore = MonotonicTime.min
     /// The last entry to erase; nil if there is no work.
@@ -38,11 +39,13 @@ package final class LogEraser: @unchecked Sendable {
     /// Each attempt makes commits wait for the reader that blocks it.
     private static let retryNanoseconds = 5 * HistorySettings.second
 
-    /// - Parameter retention: 0 turns off only the history. Lagging members still need a log, which then has the default.
+    /// - Parameter retention: 0 turns off only the history. Lagging members still need a log, which then has the
+    ///   default.
     package init(retention: Int64, host: any WorkerHost) {
         self.retention = retention > 0 ? retention : HistorySettings().retention
         self.host = host
-        nextExpiry = host.monotonic + min(self.retention / Int64(Self.expiriesPerRetention), Self.maxFirstExpiryNanoseconds)
+        nextExpiry =
+            host.monotonic + min(self.retention / Int64(Self.expiriesPerRetention), Self.maxFirstExpiryNanoseconds)
     }
 
     /// Calls `done` on the log thread once no byte of the entries up to `index` is left. Callable from any thread.
@@ -69,7 +72,8 @@ package final class LogEraser: @unchecked Sendable {
         guard let target, now >= notBefore else { return }
         guard store.compactionPoint.position.index >= target else { return host.post([.logExpired(target)]) }
         try store.setSecureDelete(false)
-        let rebuilds = try store.bytesUsed() <= (waiting.isEmpty ? LogStore.maxVacuumBytes : Self.maxRequestedRebuildBytes)
+        let rebuilds =
+            try store.bytesUsed() <= (waiting.isEmpty ? LogStore.maxVacuumBytes : Self.maxRequestedRebuildBytes)
         if !rebuilds, !waiting.isEmpty {
             self.target = max(target, store.committed)
         } else if try store.erase(rebuilds: rebuilds) {

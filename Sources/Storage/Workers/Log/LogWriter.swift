@@ -8,11 +8,14 @@ import StateTransfer
 import StorageFiles
 import Synchronization
 
-/// The work of the log thread, which owns `log.db`. It writes all queued persist requests in one transaction with one fsync (group commit).
+/// The work of the log thread, which owns `log.db`. It writes all queued persist requests in one transaction with one
+/// fsync (group commit).
 ///
-/// Between commits it only compacts and checkpoints the log, and reads the entries to apply that are no longer in memory.
+/// Between commits it only compacts and checkpoints the log, and reads the entries to apply that are no longer in
+/// memory.
 ///
-/// `@unchecked Sendable`: the store and the variables are confined to the thread that calls `step`; the rest is thread-safe.
+/// `@unchecked Sendable`: the store and the variables are confined to the thread that calls `step`; the rest is
+/// thread-safe.
 package final class LogWriter: @unchecked Sendable {
     package enum Item: Sendable {
         case persist(PersistRequest)
@@ -61,7 +64,9 @@ package final class LogWriter: @unchecked Sendable {
     /// Set at shutdown, so that the thread stops waiting.
     private let isStopping = Atomic<Bool>(false)
 
-    package init(store: LogStore, eraser: LogEraser, flushWorker: FlushWorker, _ settings: WorkerSettings, host: any WorkerHost) {
+    package init(
+        store: LogStore, eraser: LogEraser, flushWorker: FlushWorker, _ settings: WorkerSettings, host: any WorkerHost
+    ) {
         self.store = store
         self.eraser = eraser
         commitMarker = CommitMarker(of: store)
@@ -85,8 +90,8 @@ package final class LogWriter: @unchecked Sendable {
         host.wake(.log)
     }
 
-    /// Reads committed, durable entries for the event loop: at least one, and as many as fit in `maxReadBytes`. Only one read may be
-    /// outstanding.
+    /// Reads committed, durable entries for the event loop: at least one, and as many as fit in `maxReadBytes`. Only
+    /// one read may be outstanding.
     package func requestRead(after index: Index, upTo: Index) {
         requestedRead.withLock { $0 = (index, upTo) }
         host.wake(.log)
@@ -104,7 +109,9 @@ package final class LogWriter: @unchecked Sendable {
     /// Writes the items, and then runs the maintenance that is due.
     package func step(_ items: [Item]) throws(StorageError) -> NextStep {
         queue.append(contentsOf: items)
-        if let due = retry.nextAttempt, host.monotonic < due, !isStopping.load(ordering: .relaxed) { return .wait(until: due) }
+        if let due = retry.nextAttempt, host.monotonic < due, !isStopping.load(ordering: .relaxed) {
+            return .wait(until: due)
+        }
         // First, because a snapshot among the items would remove the entries.
         try readRequested()
         guard try requireLockFilesAgain(), try processQueue(), try maintain() else {
@@ -112,10 +119,14 @@ package final class LogWriter: @unchecked Sendable {
             try closeStore()
             return .stopped
         }
-        assert(queue.isEmpty && group.isEmpty && retry.nextAttempt == nil, "log: only a stall leaves work for the next step")
+        assert(
+            queue.isEmpty && group.isEmpty && retry.nextAttempt == nil,
+            "log: only a stall leaves work for the next step")
         let now = host.monotonic
         let untilStep = isCompacting ? Self.minCompactionPauseNanoseconds + pace.delay(at: now) : .max
-        return .wait(until: now + min(untilStep, commitMarker.isBehind ? Self.markNanoseconds : WriteRetry.inspectionNanoseconds))
+        return .wait(
+            until: now + min(untilStep, commitMarker.isBehind ? Self.markNanoseconds : WriteRetry.inspectionNanoseconds)
+        )
     }
 
     /// The interval at which the `CommitMarker` advances.
@@ -132,7 +143,8 @@ package final class LogWriter: @unchecked Sendable {
                 guard try writeGroup() else { return false }
                 continue
             case .install(let incoming): guard try install(incoming) else { return false }
-            case .installed: guard try attempt({ () throws(StorageError) in try store.finishInstall() }) else { return false }
+            case .installed:
+                guard try attempt({ () throws(StorageError) in try store.finishInstall() }) else { return false }
             case .stop: return false
             }
             queue.removeFirst()
@@ -175,7 +187,8 @@ package final class LogWriter: @unchecked Sendable {
             let hasMore = try compactStep {
                 pace.endsStep(freedBytes: $0, nanoseconds: host.monotonic - start, isLogIdle: isIdleStep)
             }
-            // This thread cannot sleep, and its steps delay commits without counting as slow ones, so they get the lowest rate.
+            // This thread cannot sleep, and its steps delay commits without counting as slow ones, so they get the
+            // lowest rate.
             pace.recordStep(next: host.monotonic + PacingRule.intervals.upperBound, isLast: !hasMore)
         }
         // On a full disk the WAL keeps everything, and a later commit brings the next attempt.
@@ -202,8 +215,8 @@ package final class LogWriter: @unchecked Sendable {
 
     private func reclaimExcess(isIdle: Bool) throws(StorageError) {
         let limit = min(store.budget.freePageBytes, isIdle ? LogWriter.idleFreePageBytes : .max)
-        // Under load, commits must not wait for a reader; `checkpointIfDue` notices when it ends. When idle, only this method
-        // does.
+        // Under load, commits must not wait for a reader; `checkpointIfDue` notices when it ends. When idle, only this
+        // method does.
         if store.blockedWALBytes > 0, !isIdle { return }
         let hasExcess = try store.hasSpaceToReclaim(maxFreePageBytes: limit)
         let isDue = hasExcess || isCompactionBlocked || store.blockedWALBytes > 0
@@ -244,7 +257,8 @@ package final class LogWriter: @unchecked Sendable {
 
     private func updateStoreCommitIndex() { store.advanceCommitIndex(Index(committed.load(ordering: .relaxed))) }
 
-    /// Bounds the size of a transaction: the WAL keeps the size of the largest one, and all of its responses are sent at once.
+    /// Bounds the size of a transaction: the WAL keeps the size of the largest one, and all of its responses are sent
+    /// at once.
     private func takeGroup() {
         precondition(group.isEmpty, "log: requests are written in order")
         var bytes = 0
@@ -263,7 +277,9 @@ package final class LogWriter: @unchecked Sendable {
         guard let ticket = requests.last?.ticket else { return true }
         updateStoreCommitIndex()
         let entries = LogWriter.entries(of: requests)
-        let changes = requests.map { LogChange(hardState: $0.hardState, truncateFrom: $0.truncateFrom, entries: $0.entries) }
+        let changes = requests.map {
+            LogChange(hardState: $0.hardState, truncateFrom: $0.truncateFrom, entries: $0.entries)
+        }
         var messages: [LoopMessage] = []
         // An empty request only waits for the earlier ones.
         if changes.contains(where: { $0.hardState != nil || $0.truncateFrom != nil || !$0.entries.isEmpty }) {
@@ -299,17 +315,19 @@ package final class LogWriter: @unchecked Sendable {
 
     private func readRequested() throws(StorageError) {
         guard let (index, upTo) = requestedRead.withLock({ $0.take() }) else { return }
-        let entries = try store.entries(after: index, limit: Int(upTo.value - index.value), bytes: settings.maxReadBytes)
+        let entries = try store.entries(
+            after: index, limit: Int(upTo.value - index.value), bytes: settings.maxReadBytes)
         guard entries.first?.index == index.next else {
             throw .corrupted(file: "log.db", location: "table log, index \(index.next)", reason: "the entry is missing")
         }
         host.post([.entriesRead(entries)])
     }
 
-    /// Runs `body`. If the disk is full or the write stalls for another transient reason, it schedules the next attempt.
+    /// Runs `body`. If the disk is full or the write stalls for another transient reason, it schedules the next
+    /// attempt.
     ///
-    /// The data has already been proposed and must be written next; the loop rejects new writes meanwhile. At shutdown there is no
-    /// further attempt. No quorum has counted on these writes, so nothing is lost.
+    /// The data has already been proposed and must be written next; the loop rejects new writes meanwhile. At shutdown
+    /// there is no further attempt. No quorum has counted on these writes, so nothing is lost.
     private func attempt(_ body: () throws(StorageError) -> Void) throws(StorageError) -> Bool {
         do {
             try dataFiles.require()
@@ -342,8 +360,8 @@ package final class LogWriter: @unchecked Sendable {
     /// Frees all the space that the log can do without.
     private func reclaimAll() throws(StorageError) {
         measureSpace()
-        // The first pass restarts the WAL, which gives the compaction space for its commits; the second returns the pages that it
-        // freed.
+        // The first pass restarts the WAL, which gives the compaction space for its commits; the second returns the
+        // pages that it freed.
         try store.reclaimSpace(maxFreePageBytes: store.budget.freePageBytes)
         if compactionTarget.load(ordering: .relaxed) > 0 {
             while try compactStep() {}
@@ -352,8 +370,8 @@ package final class LogWriter: @unchecked Sendable {
         readerGuard.update(pinnedBytes: store.blockedWALBytes, budget: store.budget, host: host)
     }
 
-    /// Runs one step of the requested compaction. Returns true if more can be deleted now; on a full disk the request stays
-    /// pending.
+    /// Runs one step of the requested compaction. Returns true if more can be deleted now; on a full disk the request
+    /// stays pending.
     private func compactStep(shouldStop: (Int) -> Bool = { _ in false }) throws(StorageError) -> Bool {
         let target = compactionTarget.load(ordering: .relaxed)
         guard target > 0 else { return false }

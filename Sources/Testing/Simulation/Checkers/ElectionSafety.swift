@@ -1,7 +1,7 @@
 import Raft
 
-/// Checks that a term has at most one leader, and that a member votes for at most one candidate per term (Raft thesis, figure 3.2
-/// and §3.4).
+/// Checks that a term has at most one leader, and that a member votes for at most one candidate per term (Raft thesis,
+/// figure 3.2 and §3.4).
 package struct ElectionSafety {
     private var leaders: [Term: MemberID] = [:]
     private var votes: [MemberID: [Term: MemberID]] = [:]

@@ -35,7 +35,8 @@ struct HistorySafety {
     mutating func applied(_ entry: LogEntry, _ outcome: AppliedOutcome, hash: StateHash) {
         guard applied[entry.index.value] == nil else { return }
         applied[entry.index.value] = Applied(
-            term: entry.term, time: entry.payload.time, contents: entry.checksum(after: 0), outcome: EntryOutcome(outcome),
+            term: entry.term, time: entry.payload.time, contents: entry.checksum(after: 0),
+            outcome: EntryOutcome(outcome),
             hash: hash)
     }
 
@@ -52,14 +53,18 @@ struct HistorySafety {
     private func check(_ segment: Segment) throws(Violation) {
         let header = segment.header
         let entries = try read {
-            try segment.entries(after: header.start.index, upTo: header.end.index, limit: PageLimit(items: .max, bytes: .max))
+            try segment.entries(
+                after: header.start.index, upTo: header.end.index, limit: PageLimit(items: .max, bytes: .max))
         }
         for recorded in entries {
             let entry = recorded.entry
             let expected = applied[recorded.entry.index.value]
             guard expected?.term == entry.term, expected?.contents == entry.checksum(after: 0),
                 expected?.outcome == recorded.outcome
-            else { throw Violation("history", "entry \(entry.index) in \(header.file.name) is not the one that was applied") }
+            else {
+                throw Violation(
+                    "history", "entry \(entry.index) in \(header.file.name) is not the one that was applied")
+            }
         }
         for mark in try read({ try segment.marks() }) { try check(mark.hash, at: mark.index, in: header.file.name) }
     }
@@ -74,7 +79,8 @@ struct HistorySafety {
         var end: UInt64 = 0
         for range in host.closed.sorted(by: { $0.lowerBound < $1.lowerBound }) + [index..<index] {
             guard range.lowerBound <= end || host.gapEnds.contains(range.lowerBound) else {
-                throw Violation("no history gap", "\(id) has not recorded the entries \(end + 1) to \(range.lowerBound)")
+                throw Violation(
+                    "no history gap", "\(id) has not recorded the entries \(end + 1) to \(range.lowerBound)")
             }
             end = max(end, range.upperBound)
         }
@@ -137,9 +143,11 @@ struct HistorySafety {
         let oldest = oldestRetained(retention, end: archive.windows.last?.end.index ?? 0)
         for (host, index) in hosts where index >= oldest {
             let isComplete = host.gapEnds.isEmpty && !host.hasLostSegments
-            guard archive.restorable.contains(where: { $0.contains(index) && (!isComplete || $0.contains(oldest)) }) else {
+            guard archive.restorable.contains(where: { $0.contains(index) && (!isComplete || $0.contains(oldest)) })
+            else {
                 let windows = archive.restorable.map { "\($0.start.index)-\($0.end.index)" }
-                throw Violation("restorable archive", "a member is at index \(index), but the archive restores only \(windows)")
+                throw Violation(
+                    "restorable archive", "a member is at index \(index), but the archive restores only \(windows)")
             }
         }
         var replay = HistoryReplay(history: archive)

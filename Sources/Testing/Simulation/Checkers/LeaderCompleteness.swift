@@ -2,8 +2,9 @@ import Raft
 
 /// Checks that a leader has every entry that was committed in an earlier term (Raft thesis, figure 3.2).
 package struct LeaderCompleteness {
-    /// The highest committed position observed in each term, ordered by term. An observer's term is never lower than the term in
-    /// which the entry was committed, so using it can weaken the check in rare cases but never makes it wrong.
+    /// The highest committed position observed in each term, ordered by term. An observer's term is never lower than
+    /// the term in which the entry was committed, so using it can weaken the check in rare cases but never makes it
+    /// wrong.
     private var committed: [(seenIn: Term, position: LogPosition)] = []
 
     package init() {}

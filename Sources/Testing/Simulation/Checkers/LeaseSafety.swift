@@ -1,8 +1,8 @@
 /// Checks that no lease ends before the time that its holder was promised, and that none comes back.
 ///
-/// Times are true simulated microseconds. A grant or an end takes effect when the first member applies it. A lease lasts for its
-/// TTL from the grant, and from the sending of each acknowledged keep-alive. Only a fast monotonic clock may shorten that time;
-/// jumps of the wall clock, pauses and leader changes may not.
+/// Times are true simulated microseconds. A grant or an end takes effect when the first member applies it. A lease
+/// lasts for its TTL from the grant, and from the sending of each acknowledged keep-alive. Only a fast monotonic clock
+/// may shorten that time; jumps of the wall clock, pauses and leader changes may not.
 package struct LeaseSafety {
     /// One lease from its grant to its end. An ID can be granted again.
     private struct Life {
@@ -24,7 +24,8 @@ package struct LeaseSafety {
 
     package mutating func granted(_ lease: Int64, seconds: Int64, at now: UInt64) {
         let duration = UInt64(seconds) * 1_000_000_000 / fastestClock
-        lives[lease, default: []].append(Life(granted: now, duration: duration, promisedEnd: now + duration, lastUse: now))
+        lives[lease, default: []].append(
+            Life(granted: now, duration: duration, promisedEnd: now + duration, lastUse: now))
         alive.insert(lease)
     }
 
@@ -43,7 +44,8 @@ package struct LeaseSafety {
         let all = lives[lease] ?? []
         let possible = all.indices.filter { all[$0].end?.time ?? .max >= sent }
         guard let life = possible.first else {
-            throw Violation("no lease comes back", "lease \(lease) had ended before \(sent), but a request sent then found it")
+            throw Violation(
+                "no lease comes back", "lease \(lease) had ended before \(sent), but a request sent then found it")
         }
         // If the ID was granted again meanwhile, either lease may have been renewed.
         guard isRenewed, possible.count == 1 else { return }
@@ -58,10 +60,14 @@ package struct LeaseSafety {
     }
 
     /// The leases that still exist although they have not been used since `time`.
-    package func abandoned(since time: UInt64) -> [Int64] { alive.filter { lives[$0]?.last?.lastUse ?? 0 <= time }.sorted() }
+    package func abandoned(since time: UInt64) -> [Int64] {
+        alive.filter { lives[$0]?.last?.lastUse ?? 0 <= time }.sorted()
+    }
 
     private func checkPromise(_ lease: Int64, _ position: Int) throws(Violation) {
-        guard let life = lives[lease]?[position], let end = life.end, end.isExpiry, end.time < life.promisedEnd else { return }
+        guard let life = lives[lease]?[position], let end = life.end, end.isExpiry, end.time < life.promisedEnd else {
+            return
+        }
         throw Violation(
             "no lease ends early", "lease \(lease) expired at \(end.time), but was promised until \(life.promisedEnd)")
     }

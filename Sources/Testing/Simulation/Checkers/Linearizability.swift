@@ -33,10 +33,11 @@ package struct KeyOperation: Sendable {
     }
 }
 
-/// Checks that the operations on one key can be ordered as on a single register, each taking effect at one moment between its
-/// call and its return (Herlihy and Wing, 1990).
+/// Checks that the operations on one key can be ordered as on a single register, each taking effect at one moment
+/// between its call and its return (Herlihy and Wing, 1990).
 ///
-/// The search is Wing and Gong's, with Lowe's cache of visited configurations: the set of linearized operations and the value.
+/// The search is Wing and Gong's, with Lowe's cache of visited configurations: the set of linearized operations and the
+/// value.
 package enum Linearizability {
     package enum Verdict: Equatable, Sendable {
         case legal
@@ -110,7 +111,8 @@ package enum Linearizability {
         let maxConfigurations: Int
 
         init(
-            effects: [Effect], calls: [(time: UInt64, isReturn: Bool, operation: Int)], certain: Int, maxConfigurations: Int
+            effects: [Effect], calls: [(time: UInt64, isReturn: Bool, operation: Int)], certain: Int,
+            maxConfigurations: Int
         ) {
             self.effects = effects
             self.calls = calls
@@ -130,8 +132,8 @@ package enum Linearizability {
             var stack: [(index: Int, value: Value)] = []
             var node = next[0]
             while certain > 0 {
-                // Backtrack at the return of an operation that is not linearized yet, or at the end: no later call can precede
-                // it.
+                // Backtrack at the return of an operation that is not linearized yet, or at the end: no later call can
+                // precede it.
                 if node == end || calls[node - 1].isReturn {
                     guard let last = stack.popLast() else { return .illegal }
                     unlift(at: last.index, &done)

@@ -1,7 +1,8 @@
 import Codec
 import Raft
 
-/// Checks that two logs with an entry of the same index and term are identical up to that entry (Raft thesis, figure 3.2).
+/// Checks that two logs with an entry of the same index and term are identical up to that entry (Raft thesis, figure
+/// 3.2).
 ///
 /// By induction, it suffices that each position is always seen with the same contents and the same predecessor.
 package struct LogMatching {

@@ -4,8 +4,8 @@ import Raft
 import TestDoubles
 import V2Store
 
-/// Checks that every member's result for each MVCC write matches an in-memory model, and that a watcher gets every event once and
-/// in order from any member.
+/// Checks that every member's result for each MVCC write matches an in-memory model, and that a watcher gets every
+/// event once and in order from any member.
 package struct MVCCAgreement {
     private struct Expectation {
         var outcome: Result<MVCCOutcome, MVCCError>
@@ -42,10 +42,13 @@ package struct MVCCAgreement {
         _ entry: LogEntry, _ outcome: AppliedOutcome, largeDeletions: [LargeDeletion] = [], withPrevious: Bool,
         by member: MemberID
     ) throws(Violation) {
-        guard entry.payload.kind == EntryKind.mvcc.rawValue, let command = MVCCCodec.decode(entry.payload) else { return }
+        guard entry.payload.kind == EntryKind.mvcc.rawValue, let command = MVCCCodec.decode(entry.payload) else {
+            return
+        }
         if expectations[entry.index] == nil {
             let applied = model.apply(command, wantsPrevious: true)
-            expectations[entry.index] = Expectation(outcome: applied.outcome, events: applied.events, revision: model.current)
+            expectations[entry.index] = Expectation(
+                outcome: applied.outcome, events: applied.events, revision: model.current)
             history += applied.events
         }
         guard let expectation = expectations[entry.index], case .mvcc(let result, let events, let revision) = outcome,
@@ -54,22 +57,28 @@ package struct MVCCAgreement {
             Self.agree(events, largeDeletions, with: expectation.events, withPrevious: withPrevious)
         else {
             throw Violation(
-                "agreement on revisions", "\(member) applied \(command) at \(entry.index) with the unexpected result \(outcome)")
+                "agreement on revisions",
+                "\(member) applied \(command) at \(entry.index) with the unexpected result \(outcome)")
         }
     }
 
-    private static func agree(_ events: [MVCCEvent], _ large: [LargeDeletion], with expected: [MVCCEvent], withPrevious: Bool)
+    private static func agree(
+        _ events: [MVCCEvent], _ large: [LargeDeletion], with expected: [MVCCEvent], withPrevious: Bool
+    )
         -> Bool
     {
         let (reported, omitted) = split(expected, by: events)
         return events == reported.map { withPrevious ? $0 : $0.withoutPrevious }
             && Int64(omitted.count) == large.reduce(0) { $0 + $1.count }
             && omitted.allSatisfy { event in
-                event.isDeletion && large.contains { $0.revision == event.state.modified && $0.range.contains(event.state.key) }
+                event.isDeletion
+                    && large.contains { $0.revision == event.state.modified && $0.range.contains(event.state.key) }
             }
     }
 
-    private static func split(_ expected: [MVCCEvent], by events: [MVCCEvent]) -> (reported: [MVCCEvent], omitted: [MVCCEvent]) {
+    private static func split(_ expected: [MVCCEvent], by events: [MVCCEvent]) -> (
+        reported: [MVCCEvent], omitted: [MVCCEvent]
+    ) {
         func isReported(_ event: MVCCEvent) -> Bool { events.contains { $0.state == event.state } }
         return (expected.filter(isReported), expected.filter { !isReported($0) })
     }
@@ -80,14 +89,15 @@ package struct MVCCAgreement {
         guard case .mvcc(_, let events, _) = outcome else { return hash }
         for state in Self.split(expectations[index]?.events ?? [], by: events).omitted.compactMap(\.previous) {
             hash.add(
-                key: state.key, created: state.created, modified: state.modified, version: state.version, lease: state.lease,
+                key: state.key, created: state.created, modified: state.modified, version: state.version,
+                lease: state.lease,
                 valueSum: StateHash.sum(of: state.value))
         }
         return hash
     }
 
-    /// Checks the `events` that `member` returned for a watch from revision `first`, with `next` as the revision to continue
-    /// from.
+    /// Checks the `events` that `member` returned for a watch from revision `first`, with `next` as the revision to
+    /// continue from.
     package func checkWatchEvents(
         _ events: [MVCCEvent], from first: Int64, next: Int64, in range: KeyRange, withPrevious: Bool, compacted: Int64,
         by member: MemberID

@@ -2,7 +2,8 @@ import Codec
 import Raft
 import V2Store
 
-/// Checks that all members apply the same entry at each index and have the same state afterwards (Raft thesis, figure 3.2).
+/// Checks that all members apply the same entry at each index and have the same state afterwards (Raft thesis, figure
+/// 3.2).
 package struct StateMachineSafety {
     private struct Applied {
         var term: Term
@@ -40,7 +41,8 @@ package struct StateMachineSafety {
         guard first.hash == hash else {
             throw Violation(
                 "state machine safety",
-                "the state hash after index \(entry.index) is \(hash.hex) on \(member) and \(first.hash.hex) on \(first.by)")
+                "the state hash after index \(entry.index) is \(hash.hex) on \(member) and \(first.hash.hex) on \(first.by)"
+            )
         }
     }
 
@@ -48,7 +50,8 @@ package struct StateMachineSafety {
     package func installed(_ position: LogPosition, hash: StateHash, by member: MemberID) throws(Violation) {
         guard position.index > 0 else { return }
         guard position.index <= last, let first = history[Int(position.index.value) - 1] else {
-            throw Violation("state machine safety", "\(member) installed entry \(position.index), which no member has applied")
+            throw Violation(
+                "state machine safety", "\(member) installed entry \(position.index), which no member has applied")
         }
         guard first.term == position.term, first.hash == hash else {
             throw Violation(

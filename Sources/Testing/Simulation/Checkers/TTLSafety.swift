@@ -1,6 +1,7 @@
 import V2Store
 
-/// Checks that no v2 key expires before its TTL has passed since its request was sent. Times are true simulated microseconds.
+/// Checks that no v2 key expires before its TTL has passed since its request was sent. Times are true simulated
+/// microseconds.
 struct TTLSafety {
     private var keys: [TreePath: (sent: UInt64, ttl: UInt64)] = [:]
     /// The latest start of a process that has become the leader.
@@ -21,6 +22,7 @@ struct TTLSafety {
     mutating func expired(_ path: TreePath, at now: UInt64) throws(Violation) {
         guard let key = keys.removeValue(forKey: path), key.sent > leaderStart else { return }
         guard now + Self.maxDriftTime * 2 * maxSkew / 1000 < key.sent + key.ttl else { return }
-        throw Violation("no key expires early", "a key was sent at \(key.sent) with a TTL of \(key.ttl), and expired at \(now)")
+        throw Violation(
+            "no key expires early", "a key was sent at \(key.sent) with a TTL of \(key.ttl), and expired at \(now)")
     }
 }

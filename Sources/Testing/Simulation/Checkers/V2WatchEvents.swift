@@ -1,6 +1,7 @@
 import V2Store
 
-/// All v2 events of a run, against which the v2 watches are checked. The workload has no directories and no hidden keys.
+/// All v2 events of a run, against which the v2 watches are checked. The workload has no directories and no hidden
+/// keys.
 package struct V2WatchEvents {
     /// Ordered by index.
     private var events: [Event] = []
@@ -22,7 +23,9 @@ package struct V2WatchEvents {
         let text = "a v2 watch from index \(next) received index \(event.index)"
         guard event.index >= next else { throw Violation("no v2 watch duplicate", text) }
         let expected = first(of: path, from: next)
-        if let expected, expected.index < event.index { throw Violation("no v2 watch gap", "\(text) before \(expected.index)") }
+        if let expected, expected.index < event.index {
+            throw Violation("no v2 watch gap", "\(text) before \(expected.index)")
+        }
         guard let expected, (event.index, event.action, event.path) == (expected.index, expected.action, expected.path),
             event.node == expected.node, event.previous == expected.previous
         else { throw Violation("v2 watch contents", "\(text): \(event)") }

@@ -1,7 +1,7 @@
 import MVCC
 
-/// The position of one v3 watch as its client knows it, across members. Checks everything that the client is sent against the
-/// model's history.
+/// The position of one v3 watch as its client knows it, across members. Checks everything that the client is sent
+/// against the model's history.
 package struct WatchCursor {
     /// The first revision that the client has not seen; 0 until a watch from the current revision has been created.
     package private(set) var next: Int64
@@ -22,7 +22,9 @@ package struct WatchCursor {
         guard let first = revisions.first, let last = revisions.last, revisions == revisions.sorted() else {
             throw Violation("watch order", "\(self) received the revisions \(revisions)")
         }
-        guard first >= next else { throw Violation("no watch duplicate", "\(self) received the revisions \(revisions)") }
+        guard first >= next else {
+            throw Violation("no watch duplicate", "\(self) received the revisions \(revisions)")
+        }
         let expected = missing(upTo: last, model)
         let text = { "received the revisions \(revisions), expected \(expected.map(\.state.modified))" }
         if events.count < expected.count { throw Violation("no watch gap", "\(self) \(text())") }
@@ -42,7 +44,8 @@ package struct WatchCursor {
         let skipped = missing(upTo: revision, model).map(\.state.modified)
         guard skipped.isEmpty, revision >= next - 1, revision <= model.current else {
             throw Violation(
-                "watch progress", "\(self) was told revision \(revision) of \(model.current), without the events of \(skipped)")
+                "watch progress",
+                "\(self) was told revision \(revision) of \(model.current), without the events of \(skipped)")
         }
         next = revision + 1
     }

@@ -2,8 +2,8 @@ import Auth
 import MVCC
 import ReplicaCore
 
-/// A client that holds one lease at a time. It attaches keys to it, keeps it alive through any member, often at the last moment,
-/// and finally revokes or abandons it. It does not wait for one response before it sends the next request.
+/// A client that holds one lease at a time. It attaches keys to it, keeps it alive through any member, often at the
+/// last moment, and finally revokes or abandons it. It does not wait for one response before it sends the next request.
 final class LeaseClient: BackgroundClient {
     private unowned let world: World
     private var random: SimulatedRandom
@@ -56,7 +56,8 @@ final class LeaseClient: BackgroundClient {
     }
 
     private func propose(
-        _ command: MVCCCommand, on member: SimulatedMember, completion: @escaping (MVCCResult<MVCCOutcome>) -> Void = { _ in }
+        _ command: MVCCCommand, on member: SimulatedMember,
+        completion: @escaping (MVCCResult<MVCCOutcome>) -> Void = { _ in }
     ) {
         world.submit(to: member) { _ = $0.replica.writes.propose(command, client: [], completion: completion) }
     }
@@ -76,10 +77,11 @@ final class LeaseClient: BackgroundClient {
                 if lease?.id == id {
                     lease = nil
                     former = id
-                 }
+                }
                 return checks.check { () throws(Violation) in try checks.leases.reportedGone(id, sent: sent) }
             }
-            world.count(!renews ? "lease TTLs reported" : isForwarded ? "leases renewed through a follower" : "leases renewed")
+            world.count(
+                !renews ? "lease TTLs reported" : isForwarded ? "leases renewed through a follower" : "leases renewed")
             checks.check { () throws(Violation) in try checks.leases.reportedAlive(id, isRenewed: renews, sent: sent) }
         }
         world.submit(to: member) { member in

@@ -52,7 +52,9 @@ final class V2WatchClient: WatchSink, BackgroundClient {
 
     func cleared(oldest: UInt64, index: UInt64) {
         world.count("v2 watches of a cleared index")
-        if next >= oldest { world.checks.report("v2 watch history", "index \(next) was rejected, but the oldest is \(oldest)") }
+        if next >= oldest {
+            world.checks.report("v2 watch history", "index \(next) was rejected, but the oldest is \(oldest)")
+        }
         isOpen = false
         next = 0
     }

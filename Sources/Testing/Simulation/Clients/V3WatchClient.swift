@@ -1,8 +1,8 @@
 import MVCC
 import ReplicaCore
 
-/// A client with one v3 watch stream. It adds and cancels watches, asks for progress, stops reading now and then, and resumes on
-/// another member when its stream ends.
+/// A client with one v3 watch stream. It adds and cancels watches, asks for progress, stops reading now and then, and
+/// resumes on another member when its stream ends.
 final class V3WatchClient: MVCCWatchSink, BackgroundClient {
     private struct Watch {
         var options: MVCCWatch
@@ -64,7 +64,8 @@ final class V3WatchClient: MVCCWatchSink, BackgroundClient {
         guard !world.isCalm else { return }
         switch random.below(10) {
         case 0...2 where watches.count < 4: server.add(newWatch(), to: token)
-        case 3 where !watches.isEmpty: server.cancel(watch: watches.remove(at: random.below(watches.count)).options.id, of: token)
+        case 3 where !watches.isEmpty:
+            server.cancel(watch: watches.remove(at: random.below(watches.count)).options.id, of: token)
         case 4...5 where credit > 0: credit = random.below(4)
         case 6...8: server.requestProgress(of: token)
         default: break
@@ -74,7 +75,9 @@ final class V3WatchClient: MVCCWatchSink, BackgroundClient {
     private func newWatch() -> MVCCWatch {
         lastID += 1
         let key = Array("x\(random.below(8))".utf8)
-        let ranges = [KeyRange([], .open), KeyRange(key), KeyRange(key, .open), KeyRange(Array("k".utf8), .before(key))]
+        let ranges = [
+            KeyRange([], .open), KeyRange(key), KeyRange(key, .open), KeyRange(Array("k".utf8), .before(key)),
+        ]
         var options = MVCCWatch(id: lastID, range: random.pick(ranges))
         // Usually in the past, sometimes compacted or in the future.
         if random.happens(60) { options.since = max(1, world.checks.revisions.current + 5 - Int64(random.below(50))) }
@@ -141,7 +144,9 @@ final class V3WatchClient: MVCCWatchSink, BackgroundClient {
         guard let position = position(of: watch) else { return }
         world.count("watches cancelled by a compaction")
         let cursor = watches.remove(at: position).cursor
-        world.checks.check { () throws(Violation) in try cursor.cancelled(compacted: compacted ?? 0, world.checks.revisions) }
+        world.checks.check { () throws(Violation) in
+            try cursor.cancelled(compacted: compacted ?? 0, world.checks.revisions)
+        }
     }
 
     func flush() {}

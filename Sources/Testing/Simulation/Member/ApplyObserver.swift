@@ -15,7 +15,9 @@ final class ApplyObserver {
 
     init(_ loop: SimulatedLoop) { self.loop = loop }
 
-    func apply(_ entry: LogEntry, to machine: StateMachine, on member: SimulatedMember) throws(StorageError) -> AppliedOutcome {
+    func apply(_ entry: LogEntry, to machine: StateMachine, on member: SimulatedMember) throws(StorageError)
+        -> AppliedOutcome
+    {
         // Members disagree about which deletions are large.
         let large = Int((entry.index.value &+ loop.id.value) % 4)
         machine.largeDeletionLimit = large == 0 ? nil : LargeDeletionLimit(RangeLimit(keys: large))
@@ -36,15 +38,16 @@ final class ApplyObserver {
     private func exactHash(of machine: StateMachine, after entry: LogEntry, _ outcome: AppliedOutcome) -> StateHash {
         unflushedDeletions.removeAll { $0.index <= machine.flushed.index }
         if !machine.largeDeletions.isEmpty {
-            unflushedDeletions.append((entry.index, world.checks.revisions.hashOfOmittedDeletions(at: entry.index, outcome)))
+            unflushedDeletions.append(
+                (entry.index, world.checks.revisions.hashOfOmittedDeletions(at: entry.index, outcome)))
         }
         var hash = machine.state.hash
         for deletion in unflushedDeletions { hash.subtract(deletion.hash) }
         return hash
     }
 
-    /// Applies an entry. The diverging host grants a lease instead of applying the first leader's empty entry, which only the
-    /// state comparison can detect.
+    /// Applies an entry. The diverging host grants a lease instead of applying the first leader's empty entry, which
+    /// only the state comparison can detect.
     private func applyOrDiverge(_ entry: LogEntry, to machine: StateMachine) throws(StorageError) -> AppliedOutcome {
         guard entry.payload.kind == EntryKind.empty.rawValue, entry.index.value == UInt64(world.settings.members + 1),
             world.settings.divergingHost == world.hostIndex(of: loop.id)

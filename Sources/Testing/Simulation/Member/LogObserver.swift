@@ -52,14 +52,17 @@ final class LogObserver {
 
     /// Whether that entry is in this member's log on disk, or has been compacted away.
     func holds(_ position: LogPosition) -> Bool {
-        guard position.index > terms.start else { return world.checks.term(at: position.index) ?? position.term == position.term }
+        guard position.index > terms.start else {
+            return world.checks.term(at: position.index) ?? position.term == position.term
+        }
         return position.index <= last && terms.list[Int(position.index.value - terms.start.value) - 1] == position.term
     }
 
     /// Checks that the log has all the entries up to `index`, as they were applied.
     func checkFlush(upTo index: Index) {
         guard let missing = ahead.keys.min(), missing <= index else { return }
-        world.checks.report("flushed <= durable", "\(loop.id) flushes up to \(index), but its log lacks entry \(missing)")
+        world.checks.report(
+            "flushed <= durable", "\(loop.id) flushes up to \(index), but its log lacks entry \(missing)")
     }
 
     /// Checks that the entries which the replica passes to the apply thread, usually from memory, are the ones on disk.

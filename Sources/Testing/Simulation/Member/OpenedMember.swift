@@ -22,12 +22,15 @@ struct OpenedMember {
     init(_ directory: DataDirectory) throws(StorageError) {
         self.directory = directory
         try FileOperations.makeDirectories(directory.transfer)
-        for name in FileOperations.names(in: directory.transfer) { try FileOperations.remove(directory.transfer + "/" + name) }
+        for name in FileOperations.names(in: directory.transfer) {
+            try FileOperations.remove(directory.transfer + "/" + name)
+        }
         log = try LogStore(directory.log)
         _ = try SnapshotInstall.resume(in: directory, log: log)
         guard FileOperations.exists(directory.stateDatabase) || log.compactionPoint == .origin else {
             throw .corrupted(
-                file: directory.stateDatabase, location: "the file", reason: "it is missing, and the log has been compacted")
+                file: directory.stateDatabase, location: "the file",
+                reason: "it is missing, and the log has been compacted")
         }
         let wal = try WALFile.inspect(ofState: directory.stateDatabase)
         var doubt: StateWriter.Doubt?
@@ -37,7 +40,8 @@ struct OpenedMember {
         wasVerifiedDespiteMarker = doubt != nil && hadMarker
         try Verification.quickCheck(log: log, stateWriter: stateWriter)
         stateReader = try StateReader(path: directory.stateDatabase, as: .reader)
-        stateMachine = try StateMachine(reader: stateReader, maxV2Events: World.maxV2Events, leases: stateWriter.takeLeases())
+        stateMachine = try StateMachine(
+            reader: stateReader, maxV2Events: World.maxV2Events, leases: stateWriter.takeLeases())
         termRuns = try log.termRuns()
     }
 

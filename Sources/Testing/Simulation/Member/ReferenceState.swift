@@ -5,7 +5,8 @@ import StorageFiles
 
 /// The state that a member with a stale page would have without it.
 ///
-/// Such a member may be the first to apply an entry, and may get a wrong outcome. The checkers get the right one from here.
+/// Such a member may be the first to apply an entry, and may get a wrong outcome. The checkers get the right one from
+/// here.
 final class ReferenceState {
     private let machine: StateMachine
 

@@ -6,7 +6,8 @@ import StateTransfer
 import StorageFiles
 import V2Store
 
-/// The history thread, with the real `Archiver`. Its long work runs in later steps, so that other events come in between.
+/// The history thread, with the real `Archiver`. Its long work runs in later steps, so that other events come in
+/// between.
 final class SimulatedArchiver {
     /// The volume of the archive that all members share.
     static let volume = "/sim/archive"
@@ -37,14 +38,15 @@ final class SimulatedArchiver {
             start: { [outbox] in outbox.work.append($0) }, runCommand: { _, _, _ in },
             report: { [outbox] in outbox.observer?.observe($0) })
         archiver = Archiver(
-            stores.directory, settings, writer: writer, logEnd: stores.log.tail.position.index, lock: StateFileLock(), host: host)
+            stores.directory, settings, writer: writer, logEnd: stores.log.tail.position.index, lock: StateFileLock(),
+            host: host)
         outbox.observer = self
     }
 
     func attach(_ machine: StateMachine, _ store: StateWriter) {
         machine.isRecording = true
         store.history = writer
-     }
+    }
 
     // MARK: Recording
 
@@ -82,7 +84,8 @@ final class SimulatedArchiver {
                 try member.archiver?.runWork()
             }
         }
-        loop.run(after: world.isQuiet ? 30_000_000 : loop.random.within(250_000...1_000_000)) { (member) throws(StorageError) in
+        loop.run(after: world.isQuiet ? 30_000_000 : loop.random.within(250_000...1_000_000)) {
+            (member) throws(StorageError) in
             try member.archiver?.run()
         }
     }
@@ -123,7 +126,9 @@ final class SimulatedArchiver {
     }
 
     private var archiveRetention: Int64 { world.settings.history?.archiveRetention ?? 0 }
-    private var timelinePath: String { "\(Self.volume)/\(Timeline(cluster: World.cluster, number: writer.progress.timeline))" }
+    private var timelinePath: String {
+        "\(Self.volume)/\(Timeline(cluster: World.cluster, number: writer.progress.timeline))"
+    }
 
     /// Chooses files in one call and removes them in the next, so that writers and other pruners come in between.
     private func pruneByCommand() {
@@ -223,13 +228,15 @@ extension World {
             }
             if progress.timeline != Timeline.unassigned { archived.append((history, progress.state.index)) }
         }
-        guard let number = runningMembers.compactMap({ $0.archiver?.writer.progress.timeline }).max(), !archived.isEmpty else {
+        guard let number = runningMembers.compactMap({ $0.archiver?.writer.progress.timeline }).max(), !archived.isEmpty
+        else {
             return
         }
         let path = "\(SimulatedArchiver.volume)/\(Timeline(cluster: World.cluster, number: number))"
         checks.check { () throws(Violation) in
             try checks.history.checkArchive(
-                path, hosts: archived, retention: settings.history?.archiveRetention ?? 0, scratch: "/sim/replay/tree.db")
+                path, hosts: archived, retention: settings.history?.archiveRetention ?? 0,
+                scratch: "/sim/replay/tree.db")
         }
         count("archives replayed")
     }

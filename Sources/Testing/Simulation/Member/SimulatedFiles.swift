@@ -17,7 +17,7 @@ final class SimulatedFiles: ReplicaFiles {
     init(_ loop: SimulatedLoop, _ mailbox: ArchiveMailbox?) {
         self.loop = loop
         self.mailbox = mailbox
-     }
+    }
 
     var memberDirectory: String { loop.host.directory.member }
     var divergenceMarker: String { "diverged" }
@@ -61,7 +61,9 @@ final class SimulatedFiles: ReplicaFiles {
     // MARK: Sending
 
     /// Freezes the state in one step and reads it in a later one, so that flushes and checkpoints come between.
-    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void) -> any Cancellable {
+    func makeSnapshot(number: Int, completion: @escaping (Result<OutgoingSnapshot, CopyFailure>) -> Void)
+        -> any Cancellable
+    {
         loop.run(after: loop.random.within(1_000...10_000)) { [self] (member) throws(StorageError) in
             guard member.isStateOpen else {
                 return completion(.failure(CopyFailure("a snapshot is installed", isDiskFull: false)))
@@ -80,7 +82,8 @@ final class SimulatedFiles: ReplicaFiles {
     > {
         do {
             let (bytes, manifest) = try copy(number, from: frozen)
-            let source = CopySource(size: UInt64(bytes.count), read: { Array(bytes[Int($0)..<Int($0) + $1]) }, close: {})
+            let source = CopySource(
+                size: UInt64(bytes.count), read: { Array(bytes[Int($0)..<Int($0) + $1]) }, close: {})
             return .success(
                 OutgoingSnapshot(
                     source: source, position: manifest.applied, configuration: manifest.configuration,
@@ -112,7 +115,9 @@ final class SimulatedFiles: ReplicaFiles {
         // The simulated disk has no file descriptors, which `open` would need.
         defer { try? FileOperations.remove(path) }
         try copy.save()
-        guard let bytes = SimulatedDisk.files.read(path, 0, FileOperations.size(path) ?? 0) else { throw .rejected("unreadable") }
+        guard let bytes = SimulatedDisk.files.read(path, 0, FileOperations.size(path) ?? 0) else {
+            throw .rejected("unreadable")
+        }
         return (bytes, copy.manifest)
     }
 
@@ -120,7 +125,8 @@ final class SimulatedFiles: ReplicaFiles {
 
     /// Stores a transfer and offers it to the replica. `reply` is called within this step, unless the storage fails.
     func receive(
-        _ transfer: SnapshotTransfer, isInterrupted: Bool, by replica: Replica, reply: @escaping (SnapshotOutcome) -> Void
+        _ transfer: SnapshotTransfer, isInterrupted: Bool, by replica: Replica,
+        reply: @escaping (SnapshotOutcome) -> Void
     )
         throws(StorageError)
     {
@@ -131,7 +137,8 @@ final class SimulatedFiles: ReplicaFiles {
         }
         lastReceived += 1
         let path = "\(loop.host.directory.transfer)/incoming-\(lastReceived)"
-        let bytes = isInterrupted ? Array(transfer.bytes.prefix(loop.random.below(transfer.bytes.count + 1))) : transfer.bytes
+        let bytes =
+            isInterrupted ? Array(transfer.bytes.prefix(loop.random.below(transfer.bytes.count + 1))) : transfer.bytes
         let isWritten = SimulatedDisk.files.append(path, bytes)
         guard isWritten, !isInterrupted else {
             if !isWritten { try FileOperations.remove(path) }
@@ -147,14 +154,18 @@ final class SimulatedFiles: ReplicaFiles {
         loop.host.history.gapEnds.insert(sent.position.index.value)
         let announced = SnapshotCopy(
             path: path, position: sent.position, configuration: sent.configuration, stateHash: sent.stateHash)
-        replica.snapshots.receive(announced, from: sender, term: transfer.term) { reply($0.map { .rejected($0) } ?? .delivered) }
+        replica.snapshots.receive(announced, from: sender, term: transfer.term) {
+            reply($0.map { .rejected($0) } ?? .delivered)
+        }
     }
 
     /// Reports the result of the verification in `receive`, where a storage error can end the process.
     func verifySnapshot(_ path: String, completion: @escaping (Result<SnapshotCopy, CopyFailure>) -> Void) {
         let snapshot = verified[path].map { SnapshotCopy(path, $0) }
         loop.execute {
-            completion(snapshot.map { .success($0) } ?? .failure(CopyFailure("unsound", isDiskFull: false, isCorruption: true)))
+            completion(
+                snapshot.map { .success($0) } ?? .failure(CopyFailure("unsound", isDiskFull: false, isCorruption: true))
+            )
         }
     }
 
@@ -163,6 +174,8 @@ final class SimulatedFiles: ReplicaFiles {
 
 extension SnapshotCopy {
     fileprivate init(_ path: String, _ manifest: CopyManifest) {
-        self.init(path: path, position: manifest.applied, configuration: manifest.configuration, stateHash: manifest.stateHash)
+        self.init(
+            path: path, position: manifest.applied, configuration: manifest.configuration, stateHash: manifest.stateHash
+        )
     }
 }

@@ -121,7 +121,8 @@ final class SimulatedLinks: PeerNetwork {
         func checkVote(for candidate: MemberID) {
             let stored = log.hardState
             if !(stored.term > message.term || (stored.term == message.term && stored.vote == candidate)) {
-                world.checks.report("durability", "the vote of \(id) for \(candidate) in term \(message.term) is not on its disk")
+                world.checks.report(
+                    "durability", "the vote of \(id) for \(candidate) in term \(message.term) is not on its disk")
             }
             world.checks.voted(id, for: candidate, in: message.term)
         }

@@ -9,11 +9,11 @@ import StorageFiles
 import TestDoubles
 import Workers
 
-/// One process of a member: the real `Replica` on a simulated event loop, with simulated threads that run in steps of simulated
-/// duration. The workers, the stores and the state machine are the real ones, on a simulated disk.
+/// One process of a member: the real `Replica` on a simulated event loop, with simulated threads that run in steps of
+/// simulated duration. The workers, the stores and the state machine are the real ones, on a simulated disk.
 ///
-/// The replica holds the loop and the threads. They hold no store and get this object only for the duration of a step, so the
-/// files are closed as soon as the process ends.
+/// The replica holds the loop and the threads. They hold no store and get this object only for the duration of a step,
+/// so the files are closed as soon as the process ends.
 final class SimulatedMember {
     let replica: Replica
     let reads: SimulatedReads
@@ -76,7 +76,8 @@ final class SimulatedMember {
         if let history = loop.world.settings.history { settings.flushDelay = history.flushDelay }
         flushWorker = FlushWorker(store: stores.stateWriter, settings, host: workerHost)
         applyWorker = ApplyWorker(
-            stores.stateMachine, stores.stateReader, flushWorker: flushWorker, detached: readPool, settings, host: workerHost)
+            stores.stateMachine, stores.stateReader, flushWorker: flushWorker, detached: readPool, settings,
+            host: workerHost)
         let eraser = LogEraser(retention: 0, host: workerHost)
         logWriter = LogWriter(store: stores.log, eraser: eraser, flushWorker: flushWorker, settings, host: workerHost)
         let queues = SimulatedQueues(loop, workerHost)
@@ -87,7 +88,8 @@ final class SimulatedMember {
             fail: { preconditionFailure("simulation: seed \(loop.world.seed): \(loop.id): \($0)") },
             onRemoved: { loop.world.schedule(after: 0, .heal(.membership, loop.id)) })
         replica = Replica(
-            loop.world.settings.configuration(of: loop.id), try stores.stored(isDiverged: loop.host.isDiverged), host: host)
+            loop.world.settings.configuration(of: loop.id), try stores.stored(isDiverged: loop.host.isDiverged),
+            host: host)
         reads = SimulatedReads(replica, loop, readPool)
     }
 
@@ -99,7 +101,8 @@ final class SimulatedMember {
         if archiver != nil { loop.run(after: 0) { (member) throws(StorageError) in try member.archiver?.run() } }
     }
 
-    /// Fails the requests and ends the watches of a process that has ended. Nothing that it sends or queues has any effect.
+    /// Fails the requests and ends the watches of a process that has ended. Nothing that it sends or queues has any
+    /// effect.
     func stop() {
         _ = replica.stop()
         reads.pending.handleNewView()
@@ -119,7 +122,9 @@ final class SimulatedMember {
         observe(&machine)
         // A broken invariant lasts, and a check costs more than most steps.
         steps += 1
-        if steps % 16 == 0, let invariant = replica.brokenInvariant { world.checks.report("invariant", "\(id): \(invariant)") }
+        if steps % 16 == 0, let invariant = replica.brokenInvariant {
+            world.checks.report("invariant", "\(id): \(invariant)")
+        }
     }
 
     /// Takes the machine as `inout`, so that it can be inspected without further copies.
@@ -144,7 +149,9 @@ final class SimulatedMember {
             return
         }
         if overdue.at != now { overdue = (overdue.count + 1, now) }
-        if overdue.count > 10 { world.checks.report("wake-ups", "\(id) requests a wake-up at \(due), but the time is \(now)") }
+        if overdue.count > 10 {
+            world.checks.report("wake-ups", "\(id) requests a wake-up at \(due), but the time is \(now)")
+        }
     }
 
     private func observe(_ event: ReplicaLogEvent) {
@@ -158,7 +165,9 @@ final class SimulatedMember {
         case .diskHangs, .lagging, .unheard:
             world.count("members found sick")
             world.traceEvent("\(id) is sick: \(event)")
-            if world.faults.total == 0, !world.isCalm, world.settings.guaranteesProgress, world.settings.plantedBug == nil {
+            if world.faults.total == 0, !world.isCalm, world.settings.guaranteesProgress,
+                world.settings.plantedBug == nil
+            {
                 world.checks.report("false alarm", "\(id): \(event)")
             }
         case .comparison(let finding, _): check(finding)

@@ -39,7 +39,8 @@ final class SimulatedQueues: LogQueue, StateQueue {
 
     func install(_ snapshot: SnapshotCopy) {
         guard let manifest = member?.files.takeVerified(snapshot.path) else {
-            return world.checks.report("snapshots", "\(loop.id) was asked to install \(snapshot.path), which it does not have")
+            return world.checks.report(
+                "snapshots", "\(loop.id) was asked to install \(snapshot.path), which it does not have")
         }
         member?.logWriter.submit(.install(IncomingSnapshot(path: snapshot.path, manifest: manifest)))
     }
@@ -87,7 +88,8 @@ final class SimulatedQueues: LogQueue, StateQueue {
     func flushState() { ask(.flush) }
     func free(_ value: any Sendable) {}
 
-    /// Skips requests to keep long runs fast: members compare their states twice a second, and every 4 s in a quiet period.
+    /// Skips requests to keep long runs fast: members compare their states twice a second, and every 4 s in a quiet
+    /// period.
     func computeDigests() {
         digestRequests += 1
         guard digestRequests % (world.isQuiet && !world.isCalm ? 16 : 2) == 0 else { return }
@@ -103,7 +105,9 @@ final class SimulatedQueues: LogQueue, StateQueue {
     func holdRevision(_ revision: Int64) {}
     func releaseRevision(_ revision: Int64) {}
     /// The host requests vacuums at random.
-    func vacuum(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) { loop.execute { completion(nil) } }
+    func vacuum(awaitsCompaction: Bool, completion: @escaping (Unavailable?) -> Void) {
+        loop.execute { completion(nil) }
+    }
 
     private func ask(_ query: StateQuery) { member?.applyWorker.submit(.query(query)) }
 }

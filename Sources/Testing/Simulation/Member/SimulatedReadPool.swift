@@ -53,7 +53,9 @@ final class SimulatedReadPool: DetachedReads {
 
     /// The limits are small and random, so that short runs see the history in many chunks.
     func handle(_ request: CatchUpRequest, _ machine: StateMachine) throws(StorageError) -> LoopMessage? {
-        guard case .revisions(let query) = request else { preconditionFailure("simulation: no lease has that many keys") }
+        guard case .revisions(let query) = request else {
+            preconditionFailure("simulation: no lease has that many keys")
+        }
         let maxChanges = 1 + loop.random.below(50)
         let maxBytes = 1 + loop.random.below(5000)
         let pieceLimit = RangeLimit(keys: 1 + maxChanges % 4)
@@ -77,6 +79,7 @@ final class SimulatedReadPool: DetachedReads {
     }
 
     private func drawDelay() -> UInt64 {
-        loop.random.happens(15) && !loop.world.isQuiet ? loop.random.below(UInt64(700_000)) : loop.random.below(UInt64(200))
+        loop.random.happens(15) && !loop.world.isQuiet
+            ? loop.random.below(UInt64(700_000)) : loop.random.below(UInt64(200))
     }
 }

@@ -3,7 +3,8 @@ import ReplicaCore
 import StateStore
 import StorageFiles
 
-/// A connection loop's part of v3 reads: the real `V3Reads`, whose steps run in the simulated pool and are compared with the model.
+/// A connection loop's part of v3 reads: the real `V3Reads`, whose steps run in the simulated pool and are compared
+/// with the model.
 final class SimulatedReads: V3ReadHost {
     private(set) lazy var pending = V3Reads(host: self, timers: loop)
     private let replica: Replica
@@ -33,7 +34,8 @@ final class SimulatedReads: V3ReadHost {
     func startStep(of cursor: ReadCursor, number: UInt64, isFirst: Bool) {
         guard let revisions = cursor.revisions else { preconditionFailure("a cursor begins before its first step") }
         if isFirst {
-            let expected = world.checks.revisions.result(of: cursor.operation, at: (revisions.current, revisions.compacted))
+            let expected = world.checks.revisions.result(
+                of: cursor.operation, at: (revisions.current, revisions.compacted))
             cursor.pin = ReadCheck(expected: expected)
             if expected != nil { world.count("reads compared with the model") }
         }
@@ -55,7 +57,8 @@ final class SimulatedReads: V3ReadHost {
     }
 }
 
-/// Compares the pages of a read with the model. It travels as the cursor's pin; without a real one, compactions overtake reads.
+/// Compares the pages of a read with the model. It travels as the cursor's pin; without a real one, compactions
+/// overtake reads.
 private struct ReadCheck {
     /// Nil if the model was at another revision.
     let expected: Result<OperationResult, MVCCError>?

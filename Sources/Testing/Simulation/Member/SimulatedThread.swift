@@ -25,7 +25,9 @@ final class SimulatedThread<Item> {
     /// - Parameters:
     ///   - file: A step that takes time hangs with this file.
     ///   - duration: The microseconds that a step takes.
-    init(_ loop: SimulatedLoop, writing file: WrittenFile?, duration: @escaping ([Item]) -> UInt64, step: @escaping Step) {
+    init(
+        _ loop: SimulatedLoop, writing file: WrittenFile?, duration: @escaping ([Item]) -> UInt64, step: @escaping Step
+    ) {
         self.loop = loop
         self.file = file
         self.duration = duration

@@ -23,7 +23,9 @@ final class SimulatedWorkerHost: WorkerHost {
     private var world: World { loop.world }
 
     private var member: SimulatedMember {
-        guard let member = world.running(loop.process) else { preconditionFailure("simulation: a worker outlives its process") }
+        guard let member = world.running(loop.process) else {
+            preconditionFailure("simulation: a worker outlives its process")
+        }
         return member
     }
 
@@ -93,7 +95,9 @@ final class SimulatedWorkerHost: WorkerHost {
     }
 
     func postWithBackpressure(_ messages: [LoopMessage], bytes: Int) { post(messages) }
-    func logEvent(_ event: ReplicaLogEvent) { if case .storeCompacted = event { world.count("MVCC compactions finished") } }
+    func logEvent(_ event: ReplicaLogEvent) {
+        if case .storeCompacted = event { world.count("MVCC compactions finished") }
+    }
     func logEventInBackground(_ make: @escaping @Sendable () -> ReplicaLogEvent) {}
     func releaseMemory() {}
 

@@ -12,7 +12,8 @@ package enum LastingFault: CaseIterable, Sendable {
     /// The member's messages arrive, but it receives none.
     case deaf
     case pause
-    /// The member is cut off. The others have slow and unequal disks, whose syncs can outlast several election timeouts.
+    /// The member is cut off. The others have slow and unequal disks, whose syncs can outlast several election
+    /// timeouts.
     case slowMajority
 }
 

@@ -16,7 +16,8 @@ extension World {
         let pause = client.act()
         // Wake up by the start of the calm phase.
         let rest =
-            isQuiet && !isCalm ? min(random.within(World.quietPauses), settings.safetyPhase - min(now, settings.safetyPhase)) : 0
+            isQuiet && !isCalm
+            ? min(random.within(World.quietPauses), settings.safetyPhase - min(now, settings.safetyPhase)) : 0
         schedule(after: pause + rest, .background(client))
     }
 
@@ -56,12 +57,17 @@ extension World {
 
     // MARK: Liveness
 
-    /// Whether all leases have ended, because none is renewed in the calm phase, and all watchers have received all events.
-    var areBackgroundClientsDone: Bool { checks.leases.abandoned(since: now).isEmpty && background.allSatisfy(\.isCurrent) }
+    /// Whether all leases have ended, because none is renewed in the calm phase, and all watchers have received all
+    /// events.
+    var areBackgroundClientsDone: Bool {
+        checks.leases.abandoned(since: now).isEmpty && background.allSatisfy(\.isCurrent)
+    }
 
     func reportUnfinishedBackgroundWork() {
         checkAbandonedLeases(since: now)
-        if !background.allSatisfy(\.isCurrent) { checks.report("watches catch up", "a watcher still lacks events: \(state)") }
+        if !background.allSatisfy(\.isCurrent) {
+            checks.report("watches catch up", "a watcher still lacks events: \(state)")
+        }
     }
 
     func checkAbandonedLeases(since time: UInt64) {

@@ -7,11 +7,13 @@ import V2Store
 
 /// Client requests and their responses.
 extension World {
-    /// Returns a member that accepts clients. It is usually the leader, because followers only forward, but sometimes another
-    /// member, which may wrongly believe that it leads.
+    /// Returns a member that accepts clients. It is usually the leader, because followers only forward, but sometimes
+    /// another member, which may wrongly believe that it leads.
     func pickServer(_ random: inout SimulatedRandom, leaderPercent: Double = 30) -> SimulatedMember? {
         if random.happens(leaderPercent), let leader, leader.servesClients { return leader }
-        let members = runningMembers.filter { $0.servesClients && !$0.loop.host.isFull && !$0.replica.membership.isLearner }
+        let members = runningMembers.filter {
+            $0.servesClients && !$0.loop.host.isFull && !$0.replica.membership.isLearner
+        }
         let awake = members.filter { $0.pausedUntil <= now }
         let choice = random.happens(80) ? awake : members
         return choice.isEmpty ? nil : random.pick(choice)
@@ -25,7 +27,9 @@ extension World {
 
     func client(_ number: Int) {
         guard workload.clients[number].pending == nil, !workload.clients[number].isStopped else { return }
-        guard let target = pickServer(&random, leaderPercent: 60) else { return schedule(after: 200_000, .client(number)) }
+        guard let target = pickServer(&random, leaderPercent: 60) else {
+            return schedule(after: 200_000, .client(number))
+        }
         let (key, action) = workload.draw(number)
         workload.begin(number, key, action, on: target.process, at: now)
         let operation = workload.lastOperation
@@ -33,17 +37,22 @@ extension World {
         checks.addToDigest(5, UInt64(number), UInt64(operation))
         submit(to: target) { [self] member in
             guard isPending(number, operation) else { return }
-            let token = send(action, key, to: member) { [self] in if isPending(number, operation) { handle($0, for: number) } }
+            let token = send(action, key, to: member) { [self] in
+                if isPending(number, operation) { handle($0, for: number) }
+            }
             if isPending(number, operation) { workload.clients[number].pending?.token = token }
         }
     }
 
-    private func isPending(_ client: Int, _ operation: Int) -> Bool { workload.clients[client].pending?.number == operation }
+    private func isPending(_ client: Int, _ operation: Int) -> Bool {
+        workload.clients[client].pending?.number == operation
+    }
 
     private typealias Response = Result<KeyOperation.Outcome, Unavailable>
 
     private func send(
-        _ action: KeyOperation.Action, _ key: String, to member: SimulatedMember, _ completion: @escaping (Response) -> Void
+        _ action: KeyOperation.Action, _ key: String, to member: SimulatedMember,
+        _ completion: @escaping (Response) -> Void
     ) -> RequestToken {
         guard World.isMVCCKey(key) else { return sendV2(action, key, to: member.replica, completion) }
         guard let command = mvccCommand(action, key) else {
@@ -129,7 +138,8 @@ extension World {
         if isCalm, outcome != .unknown { servedInCalm += 1 }
         if isQuiet, outcome != .unknown { servedInQuiet += 1 }
         let pauses: ClosedRange<UInt64> = isCalm ? 1_000...500_000 : isQuiet ? World.quietPauses : settings.thinkTime
-        let pause = isQuiet ? workload.clients[number].random.within(pauses) : workload.clients[number].random.skewed(pauses)
+        let pause =
+            isQuiet ? workload.clients[number].random.within(pauses) : workload.clients[number].random.skewed(pauses)
         schedule(after: pause, .client(number))
     }
 

@@ -82,12 +82,15 @@ extension World {
 
     private func stop(_ kind: FaultKind, _ victim: SimulatedMember) {
         let pause: UInt64 =
-            faults.random.happens(50) ? faults.random.within(1_000...2_000_000) : faults.random.within(1_000_000...30_000_000)
+            faults.random.happens(50)
+            ? faults.random.within(1_000...2_000_000) : faults.random.within(1_000_000...30_000_000)
         switch kind {
         case .pause: victim.pausedUntil = max(victim.pausedUntil, now + faults.random.within(10_000...15_000_000))
         case .crashAll:
             for member in runningMembers {
-                if faults.random.happens(80) { disk.crash(hosts[hostIndex(of: member.id)].volume, seed: faults.random.next()) }
+                if faults.random.happens(80) {
+                    disk.crash(hosts[hostIndex(of: member.id)].volume, seed: faults.random.next())
+                }
                 terminate(member.id, peersNotice: false)
                 restart(member.id, after: faults.random.within(1_000...5_000_000))
             }
@@ -133,8 +136,8 @@ extension World {
         return id
     }
 
-    /// Spares the log's WAL: its last transaction may have been acknowledged, and a flipped bit there is indistinguishable from a
-    /// torn write.
+    /// Spares the log's WAL: its last transaction may have been acknowledged, and a flipped bit there is
+    /// indistinguishable from a torn write.
     private func flipBits(_ slot: Int) -> Bool {
         let directory = hosts[slot].directory
         var isDone = false
@@ -152,7 +155,9 @@ extension World {
     private func deleteWAL(of victim: SimulatedMember) -> MemberID? {
         let id = victim.id
         guard mayLose(id) else { return nil }
-        let path = faults.random.pick([victim.directory.log, victim.directory.stateDatabase, victim.directory.stateDatabase])
+        let path = faults.random.pick([
+            victim.directory.log, victim.directory.stateDatabase, victim.directory.stateDatabase,
+        ])
         let last = victim.log.tail.position.index
         hosts[hostIndex(of: id)].isSuspect = true
         terminate(id)
@@ -161,7 +166,8 @@ extension World {
         guard let restarted = hosts[hostIndex(of: id)].member else { return id }
         count("starts without a WAL")
         if restarted.log.tail.position.index < last {
-            checks.report("durability", "\(id) starts without \(path)-wal although its log no longer reaches entry \(last)")
+            checks.report(
+                "durability", "\(id) starts without \(path)-wal although its log no longer reaches entry \(last)")
         }
         return id
     }

@@ -1,7 +1,7 @@
 import Raft
 
-/// Full disks, either the leader's or all at once. A full disk may disable its member, but the cluster must stay available while
-/// a majority has space, and must not hold endless elections when no member has.
+/// Full disks, either the leader's or all at once. A full disk may disable its member, but the cluster must stay
+/// available while a majority has space, and must not hold endless elections when no member has.
 extension World {
     func fillDisk(_ id: MemberID, for microseconds: UInt64, _ kind: FaultKind) {
         let slot = hostIndex(of: id)
@@ -28,13 +28,16 @@ extension World {
 
     /// Fills all disks. They recover one by one.
     func fillAll() {
-        for host in hosts where !host.isGone { fillDisk(host.id, for: faults.random.within(1_000_000...40_000_000), .allFull) }
+        for host in hosts where !host.isGone {
+            fillDisk(host.id, for: faults.random.within(1_000_000...40_000_000), .allFull)
+        }
         beginElectionStormCheck()
     }
 
     // MARK: Availability with one full disk
 
-    /// Whether full disks are the only fault, and the settings are fast enough that elections and writes complete quickly.
+    /// Whether full disks are the only fault, and the settings are fast enough that elections and writes complete
+    /// quickly.
     private var isOtherwiseHealthy: Bool {
         settings.isBenign && settings.members > 2 && network.extraLossPercent == 0 && !network.isAnythingBlocked
             && hosts.allSatisfy {
@@ -69,14 +72,17 @@ extension World {
     private var highestTerm: UInt64 { max(highestTerminatedTerm, runningMembers.map(\.term.value).max() ?? 0) }
 
     func beginElectionStormCheck() {
-        // The number of elections is unbounded anyway if they cannot complete in time or members can disrupt each other.
-        guard settings.guaranteesProgress, fullDisks == nil, !hosts.contains(where: { !$0.isGone && !$0.isFull }) else { return }
+        // The number of elections is unbounded anyway if they cannot complete in time or members can disrupt each
+        // other.
+        guard settings.guaranteesProgress, fullDisks == nil, !hosts.contains(where: { !$0.isGone && !$0.isFull }) else {
+            return
+        }
         fullDisks = (highestTerm, hosts.count, counts["starts"] ?? 0)
     }
 
-    /// Checks that the term grew only a little while all disks were full. Each incarnation of a member can start one election
-    /// whose vote it cannot persist, and can transfer the leadership once before all members know that there is no space. Space
-    /// already allocated in the log's WAL can be overwritten for a while.
+    /// Checks that the term grew only a little while all disks were full. Each incarnation of a member can start one
+    /// election whose vote it cannot persist, and can transfer the leadership once before all members know that there
+    /// is no space. Space already allocated in the log's WAL can be overwritten for a while.
     func endElectionStormCheck() {
         guard let before = fullDisks else { return }
         fullDisks = nil
@@ -98,8 +104,10 @@ package enum FullLeaderMoment: Sendable {
 extension SimulationSettings {
     /// Whether no messages are lost and everything is fast relative to the election timeout.
     var isBenign: Bool {
-        lossPercent == 0 && duplicationPercent == 0 && stragglerPercent == 0 && keepsOrder && networkDelay.upperBound <= 2_000
-            && fsync.upperBound <= 5_000 && applyDelay.upperBound <= 2_000 && core.heartbeatMilliseconds >= 100 && core.preVote
+        lossPercent == 0 && duplicationPercent == 0 && stragglerPercent == 0 && keepsOrder
+            && networkDelay.upperBound <= 2_000
+            && fsync.upperBound <= 5_000 && applyDelay.upperBound <= 2_000 && core.heartbeatMilliseconds >= 100
+            && core.preVote
             && core.checkQuorum && core.maxEntriesPerMessage >= 16
     }
 }

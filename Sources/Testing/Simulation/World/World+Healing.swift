@@ -6,8 +6,8 @@ import StorageFiles
 
 /// Lost and misdirected page writes, and the healing that follows them.
 ///
-/// The invariant: while one sound copy exists, no acknowledged write is lost. Every state that is installed, healed or left at the
-/// end must pass `StateCheck` and have the hash that the log gives at its index.
+/// The invariant: while one sound copy exists, no acknowledged write is lost. Every state that is installed, healed or
+/// left at the end must pass `StateCheck` and have the hash that the log gives at its index.
 extension World {
     private static let pageBytes = 4096
 
@@ -15,7 +15,8 @@ extension World {
 
     /// The checker of the history allows no wrong record, so runs with a history have no page faults.
     func beginPageFault(_ kind: FaultKind, on victim: SimulatedMember) {
-        guard settings.history == nil, victim.loop.host.earlierState == nil, let bytes = checkpointedState(of: victim) else {
+        guard settings.history == nil, victim.loop.host.earlierState == nil, let bytes = checkpointedState(of: victim)
+        else {
             return
         }
         victim.loop.host.earlierState = bytes
@@ -25,7 +26,8 @@ extension World {
     /// The kernel's cache hides a lost write, so it shows at a restart.
     func finishPageFault(_ kind: FaultKind, on id: MemberID) {
         let host = hosts[hostIndex(of: id)]
-        guard let earlier = host.earlierState.take(), !isQuiet, mayLose(id), !host.isSuspect, !host.isFull, faults.oldDisk == nil,
+        guard let earlier = host.earlierState.take(), !isQuiet, mayLose(id), !host.isSuspect, !host.isFull,
+            faults.oldDisk == nil,
             let member = host.member, let sound = checkpointedState(of: member)
         else { return }
         let pages = stride(from: 0, to: sound.count, by: Self.pageBytes).map { $0..<$0 + Self.pageBytes }
@@ -71,7 +73,8 @@ extension World {
 
     private func requireSoundState(of host: SimulatedHost) throws(StorageError) {
         // Only a fault of the disk excuses leftovers.
-        let state = hadPageFault ? try StateCheck.run(in: host.directory) : try StateCheck.run(host.directory.stateDatabase)
+        let state =
+            hadPageFault ? try StateCheck.run(in: host.directory) : try StateCheck.run(host.directory.stateDatabase)
         checks.installed(state.applied, hash: state.hash, by: host.id)
     }
 
@@ -109,7 +112,8 @@ extension World {
         return true
     }
 
-    private func findReplacement(_ repair: StateRepair, for host: SimulatedHost) throws(StorageError) -> StateRepair.Replacement?
+    private func findReplacement(_ repair: StateRepair, for host: SimulatedHost) throws(StorageError) -> StateRepair
+        .Replacement?
     {
         for peer in random.shuffled(runningMembers)
         where !peer.replica.quarantine.isActive && !network.isBlocked(from: peer.id, to: host.id) {
@@ -122,7 +126,9 @@ extension World {
                 return try repair.accept(SnapshotFile.verify(repair.replacementPath, cluster: World.cluster))
             } catch {
                 if disk.hasUnreportedFault(host.volume) { throw error }
-                if error.isCorruption { submit(to: peer) { $0.replica.quarantine.suspect(because: "a healing member") } }
+                if error.isCorruption {
+                    submit(to: peer) { $0.replica.quarantine.suspect(because: "a healing member") }
+                }
             }
         }
         try repair.discardReplacement()

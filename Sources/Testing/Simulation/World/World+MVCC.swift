@@ -20,7 +20,8 @@ extension World {
         case .set(let value): return .operation(put(value))
         case .compareAndSwap(let previous, let value):
             let compare = Compare(range, .equal, .value(Workload.bytes(of: previous)))
-            return .operation(.txn(Txn(compares: [compare], success: [put(value)], failure: [.range(RangeRequest(range))])))
+            return .operation(
+                .txn(Txn(compares: [compare], success: [put(value)], failure: [.range(RangeRequest(range))])))
         case .delete: return .operation(.delete(DeleteRequest(range)))
         }
     }
@@ -38,8 +39,8 @@ extension World {
 
     // MARK: Multi-key commands
 
-    /// Proposes commands that no client waits for. All members must compute the same results. Occasionally there are enough in a
-    /// short time that group commit delays a batch.
+    /// Proposes commands that no client waits for. All members must compute the same results. Occasionally there are
+    /// enough in a short time that group commit delays a batch.
     func proposeRandomMVCCCommands(on member: SimulatedMember) {
         let isBurst = settings.bytesPerSecond == nil && random.happens(10)
         for number in 0..<(isBurst ? 8 : 1) {
@@ -61,7 +62,8 @@ extension World {
         var operation = Operation.range(request)
         if random.happens(20) {
             let compare = Compare(KeyRange(drawKey(), .before(drawKey())), .greater, .version(Int64(random.below(3))))
-            operation = .txn(Txn(compares: [compare], success: [operation], failure: [.range(RangeRequest(KeyRange(drawKey())))]))
+            operation = .txn(
+                Txn(compares: [compare], success: [operation], failure: [.range(RangeRequest(KeyRange(drawKey())))]))
         }
         readPages(of: ReadCursor(operation), on: member)
     }
@@ -96,7 +98,8 @@ extension World {
             let one = drawKey()
             let other = drawKey()
             let compare = Compare(
-                KeyRange(one), random.pick([.greater, .less]), .modified(checks.revisions.current - Int64(random.below(20))))
+                KeyRange(one), random.pick([.greater, .less]),
+                .modified(checks.revisions.current - Int64(random.below(20))))
             var inner = Txn(compares: [Compare(KeyRange(other), .equal, .version(0))])
             inner.success = [.range(RangeRequest(KeyRange(one, .open)))]
             if one != other { inner.failure = [drawPut(other)] }
@@ -122,13 +125,15 @@ extension World {
             guard next <= current else { return }
             if next < compacted { count("watches of a compacted revision") }
             let first = max(next, compacted)
-            let range = number == 0 ? KeyRange([], .open) : KeyRange(Array("x\(number)".utf8), .before(Array("x6".utf8)))
+            let range =
+                number == 0 ? KeyRange([], .open) : KeyRange(Array("x\(number)".utf8), .before(Array("x6".utf8)))
             let withPrevious = random.happens(50)
             let found = try member.stateMachine.changes(
                 from: first, upTo: current, maxChanges: 1 + random.below(50), maxBytes: 1 + random.below(5000),
                 wantsPrevious: withPrevious, in: [range])
             checks.checkWatchEvents(
-                found.events, from: first, next: found.next, in: range, withPrevious: withPrevious, compacted: compacted,
+                found.events, from: first, next: found.next, in: range, withPrevious: withPrevious,
+                compacted: compacted,
                 by: member.id)
             watchersNext[number] = found.next
             count("MVCC history queries")

@@ -4,8 +4,8 @@ import ReplicaCore
 
 /// The simulated operator, which adds, removes and replaces members one at a time through the leader.
 extension World {
-    /// The members after the latest change applied on any member. A leader may be deposed or lag in applying, and an operator who
-    /// trusted it could discard one host too many.
+    /// The members after the latest change applied on any member. A leader may be deposed or lag in applying, and an
+    /// operator who trusted it could discard one host too many.
     private var members: [Member] { newestMembership.members }
 
     func isMember(_ id: MemberID) -> Bool { members.contains { $0.id == id && !$0.isRemoved } }
@@ -14,7 +14,8 @@ extension World {
     func mayLose(_ id: MemberID) -> Bool {
         let voters = MembershipRules.configuration(of: members).voters
         let unreliable = hosts.count { voters.contains($0.id) && ($0.isGone || $0.isUnreliable) && $0.id != id }
-        return faults.isOperatorIdle && hosts[hostIndex(of: id)].reference == nil && voters.contains(id) && voters.count >= 3
+        return faults.isOperatorIdle && hosts[hostIndex(of: id)].reference == nil && voters.contains(id)
+            && voters.count >= 3
             && unreliable + 1 <= (voters.count - 1) / 2
     }
 
@@ -39,7 +40,8 @@ extension World {
         schedule(after: 1_000_000, .administer)
         checkProgress()
         let known = members
-        // An added member already counts. If another member is lost meanwhile, there may be no majority until the new one runs.
+        // An added member already counts. If another member is lost meanwhile, there may be no majority until the new
+        // one runs.
         if let id = faults.toAdd.first(where: { isMember($0) && isNew($0) }) {
             hosts[hostIndex(of: id)].isStarting = true
             return join(id)
@@ -51,7 +53,9 @@ extension World {
         guard let id = faults.toAdd.first else { return promote(known) }
         guard let member = known.first(where: { $0.id == id }) else {
             let urls = World.member(id).peerURLs
-            if faults.random.happens(50) { return request("add the learner \(id)") { $0.addLearner(peerURLs: urls) { _ in } } }
+            if faults.random.happens(50) {
+                return request("add the learner \(id)") { $0.addLearner(peerURLs: urls) { _ in } }
+            }
             return request("add \(id)") { $0.change(.add(peerURLs: urls, isStarting: false)) { _ in } }
         }
         if !member.isLearner { faults.toAdd.removeFirst() } else { promote(known) }

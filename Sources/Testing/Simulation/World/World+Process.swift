@@ -37,7 +37,8 @@ extension World {
             do {
                 try FileOperations.makeDirectories(host.directory.member)
                 try LogStore.bootstrap(
-                    host.directory.log, identity: Identity(member: host.id, cluster: World.cluster, origin: "simulated"),
+                    host.directory.log,
+                    identity: Identity(member: host.id, cluster: World.cluster, origin: "simulated"),
                     members: members)
                 try FileOperations.synchronize(host.directory.member)
             } catch {
@@ -66,8 +67,8 @@ extension World {
         schedule(after: random.below(1_000_000), .start(id))
     }
 
-    /// Starts the process from the contents of its disk. Injected corruption makes the host unusable; any other corruption is a
-    /// violation.
+    /// Starts the process from the contents of its disk. Injected corruption makes the host unusable; any other
+    /// corruption is a violation.
     func start(_ id: MemberID) {
         let slot = hostIndex(of: id)
         hosts[slot].isStarting = false
@@ -77,10 +78,14 @@ extension World {
         do {
             guard try healIfMarked(hosts[slot]) else { return restart(id, after: 1_000_000) }
             let stores = try OpenedMember(hosts[slot].directory)
-            if hosts[slot].isSuspect || stores.hasLostFrames && hosts[slot].reference == nil { try compareWithHash(stores) }
+            if hosts[slot].isSuspect || stores.hasLostFrames && hosts[slot].reference == nil {
+                try compareWithHash(stores)
+            }
             if !hosts[slot].isUnreliable {
                 if stores.hasLostFrames { count("starts with a gap in the WAL") }
-                if stores.wasVerifiedDespiteMarker { checks.report("start", "\(id) read its whole state without any corruption") }
+                if stores.wasVerifiedDespiteMarker {
+                    checks.report("start", "\(id) read its whole state without any corruption")
+                }
             }
             let member = try SimulatedMember(stores, on: SimulatedLoop(process, world: self, random: random.fork()))
             hosts[slot].member = member
@@ -94,8 +99,8 @@ extension World {
         }
     }
 
-    /// Checks a disk with flipped bits or lost frames: corruption that the startup checks missed must not have affected the
-    /// state.
+    /// Checks a disk with flipped bits or lost frames: corruption that the startup checks missed must not have affected
+    /// the state.
     private func compareWithHash(_ stores: OpenedMember) throws(StorageError) {
         let reader = try StateReader(path: stores.directory.stateDatabase, as: .reader)
         defer { reader.close() }
@@ -103,7 +108,8 @@ extension World {
         let stored = try reader.state().hash
         guard found != stored else { return }
         checks.report(
-            "corruption", "\(stores.log.identity.member) started with the state hash \(found.hex), but \(stored.hex) is stored")
+            "corruption",
+            "\(stores.log.identity.member) started with the state hash \(found.hex), but \(stored.hex) is stored")
     }
 
     /// Runs one step of a process. If its storage fails, the process ends, as the real server does.

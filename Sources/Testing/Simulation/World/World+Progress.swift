@@ -19,7 +19,8 @@ struct Outage {
     var requests: Set<UInt64>
 }
 
-/// Liveness checks. A cluster that does nothing is safe, so a connected majority with disk space must also make progress.
+/// Liveness checks. A cluster that does nothing is safe, so a connected majority with disk space must also make
+/// progress.
 extension World {
     /// Called once a second.
     func checkProgress() {
@@ -39,7 +40,8 @@ extension World {
         }
         if now - progress.since > bound {
             checks.report(
-                "progress", "the healthy majority \(majority) has made no progress for \(bound / 1_000_000) s: \(state)")
+                "progress", "the healthy majority \(majority) has made no progress for \(bound / 1_000_000) s: \(state)"
+            )
         }
         if progress.isProbed { count("seconds in which a majority was probed") }
     }

@@ -1,5 +1,5 @@
-/// Long periods with few requests and no faults, as in real clusters. They expose problems that only time produces: clock drift,
-/// growing counters, a heartbeat that is missed once an hour.
+/// Long periods with few requests and no faults, as in real clusters. They expose problems that only time produces:
+/// clock drift, growing counters, a heartbeat that is missed once an hour.
 extension World {
     /// Whether faults are suspended, in a quiet period or at the end of the run.
     var isQuiet: Bool { isCalm || now < quietUntil }

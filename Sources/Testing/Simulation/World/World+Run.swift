@@ -22,10 +22,11 @@ package struct Outcome: Sendable {
 }
 
 extension World {
-    /// Runs one seed: a safety phase in which faults are injected and no property may be violated, then a calm phase without
-    /// faults in which the cluster must recover, and then the lasting faults.
+    /// Runs one seed: a safety phase in which faults are injected and no property may be violated, then a calm phase
+    /// without faults in which the cluster must recover, and then the lasting faults.
     package static func run(
-        seed: UInt64, settings: SimulationSettings? = nil, tracesMessages: Bool = false, trace: ((String) -> Void)? = nil
+        seed: UInt64, settings: SimulationSettings? = nil, tracesMessages: Bool = false,
+        trace: ((String) -> Void)? = nil
     ) -> Outcome {
         let world = World(seed: seed, settings: settings)
         world.trace = trace
@@ -82,7 +83,8 @@ extension World {
         }
         guard checks.isPassing else { return }
         if isFullyRecovered() { reportUnfinishedBackgroundWork() }
-        checks.report("liveness", "not recovered after \(settings.livenessPhase / 1_000_000) s without faults: \(state)")
+        checks.report(
+            "liveness", "not recovered after \(settings.livenessPhase / 1_000_000) s without faults: \(state)")
     }
 
     /// Runs the events of at least this many microseconds.
@@ -134,7 +136,8 @@ extension World {
     private func deliver(
         _ message: PeerMessage, from: MemberID, after time: SimulatedLinks.TimeMessage?, _ event: SimulationEvent
     ) {
-        guard let member = hosts[hostIndex(of: message.to)].member, !network.isBlocked(from: from, to: message.to) else { return }
+        guard let member = hosts[hostIndex(of: message.to)].member, !network.isBlocked(from: from, to: message.to)
+        else { return }
         checks.addToDigest(8, now, message.to.value)
         if tracesMessages { traceEvent("\(from) > \(message.to): \(World.summary(message))") }
         if member.pausedUntil > now { messagesInFlight += 1 }
@@ -203,15 +206,19 @@ extension World {
         }
     }
 
-    /// Whether there is a leader, the operator is idle, every voter has applied the whole log, and clients have been served in
-    /// the calm phase.
+    /// Whether there is a leader, the operator is idle, every voter has applied the whole log, and clients have been
+    /// served in the calm phase.
     private func isFullyRecovered() -> Bool {
-        guard let leader, faults.isOperatorIdle, !workload.clients.contains(where: { $0.pending != nil && !$0.isStopped }) else {
+        guard let leader, faults.isOperatorIdle,
+            !workload.clients.contains(where: { $0.pending != nil && !$0.isStopped })
+        else {
             stopClients()
             return false
         }
         stopClients()
-        guard servedInCalm >= 10, !hosts.contains(where: { $0.reference != nil && isMember($0.id) }) else { return false }
+        guard servedInCalm >= 10, !hosts.contains(where: { $0.reference != nil && isMember($0.id) }) else {
+            return false
+        }
         let core = leader.machine.core
         for voter in core.configuration.voters {
             guard let member = hosts[hostIndex(of: voter)].member, member.stateMachine.applied.index == core.last.index,
@@ -236,7 +243,8 @@ extension World {
         let members = hosts.map { host in
             guard let member = host.member else { return "\(host.id) \(host.isGone ? "gone" : "down")" }
             let core = member.machine.core
-            return "\(host.id) \(core.role) term \(core.term) last \(core.last.index) committed \(core.committed) applied "
+            return
+                "\(host.id) \(core.role) term \(core.term) last \(core.last.index) committed \(core.committed) applied "
                 + "\(member.stateMachine.applied.index)"
         }
         return "\(leading); served \(servedInCalm); operator \(faults.toReplace) \(faults.toRemove) \(faults.toAdd); "
@@ -249,7 +257,9 @@ extension World {
             case .legal: break
             case .undecided: count("histories too wide to check")
             case .illegal:
-                let lines = history.map { "\($0.called)-\($0.returned) client \($0.client): \($0.action) \($0.outcome)" }
+                let lines = history.map {
+                    "\($0.called)-\($0.returned) client \($0.client): \($0.action) \($0.outcome)"
+                }
                 return checks.report("linearizability", "key \(key)\n" + lines.joined(separator: "\n"))
             }
         }

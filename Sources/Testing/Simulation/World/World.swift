@@ -5,7 +5,8 @@ import ReplicaCore
 import StorageFiles
 import V2Store
 
-/// A simulated cluster with its hosts, network, clients and faults. It runs on one thread and is determined by one seed.
+/// A simulated cluster with its hosts, network, clients and faults. It runs on one thread and is determined by one
+/// seed.
 package final class World {
     package let seed: UInt64
     package let settings: SimulationSettings
@@ -48,7 +49,8 @@ package final class World {
     var servedInCalm = 0
     /// The highest term of any process that has terminated.
     var highestTerminatedTerm: UInt64 = 0
-    /// While all disks are full: the highest term, the number of members and the number of starts when that period began.
+    /// While all disks are full: the highest term, the number of members and the number of starts when that period
+    /// began.
     var fullDisks: (term: UInt64, members: Int, starts: Int)?
     /// The end of the current or last quiet period.
     var quietUntil: UInt64 = 0
@@ -126,7 +128,9 @@ package final class World {
     }
 
     func running(_ process: MemberProcess) -> SimulatedMember? {
-        guard let member = hosts[hostIndex(of: process.member)].member, member.process.incarnation == process.incarnation else {
+        guard let member = hosts[hostIndex(of: process.member)].member,
+            member.process.incarnation == process.incarnation
+        else {
             return nil
         }
         return member

@@ -2,13 +2,15 @@
 enum V2Spelling {
     private static let flags = [
         "output": "--write-out", "o": "--write-out", "discovery-srv": "--discovery-srv", "D": "--discovery-srv",
-        "peers": "--endpoints", "C": "--endpoints", "endpoint": "--endpoints", "endpoints": "--endpoints", "cert-file": "--cert",
+        "peers": "--endpoints", "C": "--endpoints", "endpoint": "--endpoints", "endpoints": "--endpoints",
+        "cert-file": "--cert",
         "key-file": "--key", "ca-file": "--cacert", "username": "--user", "u": "--user", "timeout": "--dial-timeout",
         "total-timeout": "--command-timeout", "json": "--write-out=json", "debug": "--debug",
         "insecure-discovery": "--insecure-discovery",
     ]
     private static let variables = [
-        ("ENDPOINT", "ENDPOINTS"), ("PEERS", "ENDPOINTS"), ("CERT_FILE", "CERT"), ("KEY_FILE", "KEY"), ("CA_FILE", "CACERT"),
+        ("ENDPOINT", "ENDPOINTS"), ("PEERS", "ENDPOINTS"), ("CERT_FILE", "CERT"), ("KEY_FILE", "KEY"),
+        ("CA_FILE", "CACERT"),
         ("USERNAME", "USER"),
     ]
 

@@ -3,8 +3,8 @@ import Subprocess
 
 /// Runs the programs of the watch and lock commands, and reports failures with the error texts of Go's `os/exec`.
 ///
-/// Except with `capture`, a program reads from `/dev/null` and inherits stdout, stderr and the process group, so Ctrl-C reaches it
-/// directly. The client never signals it.
+/// Except with `capture`, a program reads from `/dev/null` and inherits stdout, stderr and the process group, so Ctrl-C
+/// reaches it directly. The client never signals it.
 package enum ChildProcess {
     /// An error of kubectl may quote a whole object.
     private static let maxOutputBytes = 16 << 20
@@ -14,7 +14,8 @@ package enum ChildProcess {
         isSuccess: Bool, output: [UInt8], errors: [UInt8]
     ) {
         let result = try await Subprocess.run(
-            .name(program), arguments: Arguments(arguments), input: .array(input), output: .bytes(limit: maxOutputBytes),
+            .name(program), arguments: Arguments(arguments), input: .array(input),
+            output: .bytes(limit: maxOutputBytes),
             error: .bytes(limit: maxOutputBytes))
         return (result.terminationStatus.isSuccess, result.standardOutput, result.standardError)
     }
@@ -28,17 +29,21 @@ package enum ChildProcess {
         await Task { await execute(words, environment: environment, onStart: {}) }.value
     }
 
-    /// Starts a program without waiting for it to exit, so that a slow `exec-watch` handler does not delay the next event.
+    /// Starts a program without waiting for it to exit, so that a slow `exec-watch` handler does not delay the next
+    /// event.
     ///
     /// - Returns: The error text; nil if the program started.
     static func start(_ words: [String], environment: [String: String]) async -> String? {
         let (outcomes, continuation) = AsyncStream.makeStream(of: String?.self)
-        Task { continuation.yield(await execute(words, environment: environment, onStart: { continuation.yield(nil) })) }
+        Task {
+            continuation.yield(await execute(words, environment: environment, onStart: { continuation.yield(nil) }))
+        }
         for await outcome in outcomes { return outcome }
         return nil
     }
 
-    private static func execute(_ words: [String], environment: [String: String], onStart: @Sendable () -> Void) async -> String?
+    private static func execute(_ words: [String], environment: [String: String], onStart: @Sendable () -> Void) async
+        -> String?
     {
         let program = words.first ?? ""
         let arguments = Array(words.dropFirst())
@@ -54,7 +59,8 @@ package enum ChildProcess {
         guard stat(path, &file) == 0, access(path, X_OK) == 0 else { return startErrorText(errno, path) }
         guard file.st_mode & S_IFMT == S_IFREG else { return startErrorText(EACCES, path) }
         var configuration = Configuration(
-            executable: .path(.init(path)), arguments: Arguments(executablePathOverride: program, remainingValues: arguments),
+            executable: .path(.init(path)),
+            arguments: Arguments(executablePathOverride: program, remainingValues: arguments),
             environment: accepted(environment))
         if isHangupIgnored {
             // Subprocess resets every signal to its default action, but a program under `nohup` must survive a hangup.
@@ -78,8 +84,8 @@ package enum ChildProcess {
         "fork/exec \(path): \(String(cString: strerror(code)).lowercased())"
     }
 
-    /// Returns the environment in a form that Subprocess accepts: no name starts with a digit, and each value ends before its
-    /// first NUL byte. Otherwise a stored value with such a byte would end `exec-watch`.
+    /// Returns the environment in a form that Subprocess accepts: no name starts with a digit, and each value ends
+    /// before its first NUL byte. Otherwise a stored value with such a byte would end `exec-watch`.
     private static func accepted(_ environment: [String: String]) -> Environment {
         let digits = UInt8(ascii: "0")...UInt8(ascii: "9")
         let entries = environment.filter { !digits.contains($0.key.utf8.first ?? 0) }

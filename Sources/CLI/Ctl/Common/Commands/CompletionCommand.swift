@@ -50,7 +50,8 @@ enum CompletionCommand {
     }
 
     /// Merges two command lists. A command that exists in both appears once, with the union of its options.
-    private static func merged(_ primary: [ProgramManual.Command], _ secondary: [ProgramManual.Command]) -> [ProgramManual
+    private static func merged(_ primary: [ProgramManual.Command], _ secondary: [ProgramManual.Command])
+        -> [ProgramManual
         .Command]
     {
         var commands = primary
@@ -94,6 +95,7 @@ enum CompletionCommand {
             command.name, command.usage, operands: command.argumentsUsage,
             options: command.flags.map(describe) + (command.printsYAML ? [formats] : []),
             commands: members.filter(\.isSupported).map { describe($0, below: path) },
-            words: command.name == "completion" ? ["bash", "zsh", "fish", "man"] : [], examples: command.exampleLines(path: path))
+            words: command.name == "completion" ? ["bash", "zsh", "fish", "man"] : [],
+            examples: command.exampleLines(path: path))
     }
 }

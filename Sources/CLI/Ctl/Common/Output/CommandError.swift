@@ -33,7 +33,8 @@ package struct CommandError: Error, Equatable {
 
     /// The same format for a failed request, followed by the list of attempts if every endpoint was tried.
     init(_ failure: any Error, status: Int32 = serverError) {
-        self.init(text: "Error:  \(failure)\n" + ((failure as? ClusterError)?.detail.map { $0 + "\n" } ?? ""), status: status)
+        self.init(
+            text: "Error:  \(failure)\n" + ((failure as? ClusterError)?.detail.map { $0 + "\n" } ?? ""), status: status)
     }
 
     /// The v3 format: `Error:` and one space.

@@ -16,14 +16,16 @@ package struct Console: Sendable {
     var style = OutputStyle.plain
     /// Writes raw bytes to stdout; nil if the console collects only text.
     var rawOut: (@Sendable ([UInt8]) -> Void)?
-    /// Reads the next line of stdin, including its newline if it has one; returns an empty array at the end of the input. Blocks,
-    /// and does not read past the line.
+    /// Reads the next line of stdin, including its newline if it has one; returns an empty array at the end of the
+    /// input. Blocks, and does not read past the line.
     var readInputLine: @Sendable () -> [UInt8] = { [] }
     /// Whether `err` writes to a terminal.
     package var isErrorTerminal = false
 
     /// Writes raw bytes to stdout.
-    func write(_ bytes: [UInt8]) { if let rawOut { rawOut(bytes) } else { out(String(decoding: bytes, as: UTF8.self)) } }
+    func write(_ bytes: [UInt8]) {
+        if let rawOut { rawOut(bytes) } else { out(String(decoding: bytes, as: UTF8.self)) }
+    }
     package func line(_ text: String) { out(text + "\n") }
     /// For a line with names that a client has chosen.
     func safeLine(_ text: String) { line(SafeText.printable(text)) }
@@ -31,7 +33,8 @@ package struct Console: Sendable {
 
     package var isTerminal: Bool { style.isTerminal }
 
-    /// Makes each line of `err` a comment of `sh`, for a command that prints a script. `kubectl exec -it` merges the two streams.
+    /// Makes each line of `err` a comment of `sh`, for a command that prints a script. `kubectl exec -it` merges the
+    /// two streams.
     mutating func printErrorsAsComments() {
         err = { [err] text in
             let lines = text.utf8.split(separator: UInt8(ascii: "\n"))
@@ -58,8 +61,8 @@ package struct Console: Sendable {
         return answer == "y" || answer == "yes"
     }
 
-    /// The process's own streams. Output is unbuffered, so that a reader sees each watch event immediately and a signal loses
-    /// nothing.
+    /// The process's own streams. Output is unbuffered, so that a reader sees each watch event immediately and a signal
+    /// loses nothing.
     static func standard(style: OutputStyle) -> Console {
         Console(
             out: { writeOutput(Array($0.utf8)) },
@@ -72,11 +75,14 @@ package struct Console: Sendable {
             isErrorTerminal: isatty(STDERR_FILENO) != 0)
     }
 
-    /// Writes to stdout. Exits with status 1 on failure, so that output truncated by a full disk does not look complete.
+    /// Writes to stdout. Exits with status 1 on failure, so that output truncated by a full disk does not look
+    /// complete.
     private static func writeOutput(_ bytes: [UInt8]) {
         let code = write(bytes, to: STDOUT_FILENO)
         guard code != 0 else { return }
-        write("Error: cannot write to standard output: \(String(cString: strerror(code)).lowercased())\n", to: STDERR_FILENO)
+        write(
+            "Error: cannot write to standard output: \(String(cString: strerror(code)).lowercased())\n",
+            to: STDERR_FILENO)
         _exit(1)
     }
 
@@ -120,7 +126,9 @@ package struct Console: Sendable {
                 return line
             } else if errno != EINTR {
                 // A part of a password or a transaction must not pass for the whole.
-                write("Error: cannot read standard input: \(String(cString: strerror(errno)).lowercased())\n", to: STDERR_FILENO)
+                write(
+                    "Error: cannot read standard input: \(String(cString: strerror(errno)).lowercased())\n",
+                    to: STDERR_FILENO)
                 _exit(1)
             }
         }

@@ -2,8 +2,8 @@ import Glibc
 
 /// Controls tables and colours in terminal output.
 ///
-/// Piped output matches etcdctl byte for byte. So does terminal output if the client is invoked as `etcdctl`, because scripts
-/// also drive terminals. Whole phrases are coloured, so that a search for a phrase still matches.
+/// Piped output matches etcdctl byte for byte. So does terminal output if the client is invoked as `etcdctl`, because
+/// scripts also drive terminals. Whole phrases are coloured, so that a search for a phrase still matches.
 struct OutputStyle: Sendable {
     enum Colour: Int {
         case red = 31
@@ -17,7 +17,9 @@ struct OutputStyle: Sendable {
 
     static let plain = OutputStyle(isTerminal: false, isColoured: false)
 
-    func paint(_ text: String, _ colour: Colour) -> String { isColoured ? "\u{1b}[\(colour.rawValue)m\(text)\u{1b}[0m" : text }
+    func paint(_ text: String, _ colour: Colour) -> String {
+        isColoured ? "\u{1b}[\(colour.rawValue)m\(text)\u{1b}[0m" : text
+    }
 }
 
 extension OutputStyle {

@@ -1,6 +1,7 @@
 import HTTPTransport
 
-/// The v2 API client. Like etcd's Go client, it tries the endpoints in random order and then prefers the one that responded.
+/// The v2 API client. Like etcd's Go client, it tries the endpoints in random order and then prefers the one that
+/// responded.
 ///
 /// Unlike that client, it never repeats a write that it has sent. Instead it asks the endpoints for their health first.
 package struct ClusterClient: Sendable {
@@ -47,14 +48,16 @@ package struct ClusterClient: Sendable {
         isPreferredChecked = false
     }
 
-    /// Returns the index of the first endpoint to pass `/health`, or else of the first to respond at all. Nil if there is no choice.
+    /// Returns the index of the first endpoint to pass `/health`, or else of the first to respond at all. Nil if there
+    /// is no choice.
     private func healthiestEndpoint() async -> Int? {
         guard endpoints.count > 1 else { return nil }
         // A task group would wait for an endpoint that drops SYNs, because a connection attempt cannot be cancelled.
         let (results, continuation) = AsyncStream.makeStream(of: (index: Int, status: Int?).self)
         let checks = endpoints.enumerated().map { index, endpoint in
             Task {
-                let url = endpoint.with(target: ClusterRequest(method: "GET", path: "/health").target(below: endpoint.target))
+                let url = endpoint.with(
+                    target: ClusterRequest(method: "GET", path: "/health").target(below: endpoint.target))
                 let request = HTTPClientRequest(
                     method: "GET", url: url, deadlines: HTTPClientDeadlines(total: Self.healthTimeout))
                 let response = try? await http.response(to: request, maxBodyBytes: 64 << 10)
@@ -115,14 +118,17 @@ package struct ClusterClient: Sendable {
         var url = endpoint.with(target: request.target(below: endpoint.target))
         var authorization = authorization
         for _ in 0...Self.maxRedirects {
-            // Credentials go only to the cluster's endpoints. They stay dropped if another host redirects back, because that host
-            // would choose the path of an authenticated request.
+            // Credentials go only to the cluster's endpoints. They stay dropped if another host redirects back, because
+            // that host would choose the path of an authenticated request.
             if !endpoints.contains(where: { $0.address == url.address && $0.isEncrypted == url.isEncrypted }) {
                 authorization = nil
             }
-            let response = try await send(request, to: url, endpoint: endpoint, authorization: authorization, before: deadline)
+            let response = try await send(
+                request, to: url, endpoint: endpoint, authorization: authorization, before: deadline)
             guard response.status / 100 == 3 else { return response }
-            guard let location = response.headers["Location"] else { throw ClusterError.Attempt(text: "location header not set") }
+            guard let location = response.headers["Location"] else {
+                throw ClusterError.Attempt(text: "location header not set")
+            }
             guard let next = try? HTTPURL(parsing: location) else {
                 throw ClusterError.Attempt(text: "location header not valid URL: \(location)")
             }
@@ -142,7 +148,8 @@ package struct ClusterClient: Sendable {
         }
         var headers: HTTPClientHeaders = ["User-Agent": "etclitectl"]
         if request.method != "GET" {
-            headers.append("Content-Type", request.json == nil ? "application/x-www-form-urlencoded" : "application/json")
+            headers.append(
+                "Content-Type", request.json == nil ? "application/x-www-form-urlencoded" : "application/json")
         }
         if let authorization { headers.append("Authorization", authorization) }
         var deadlines = HTTPClientDeadlines()

@@ -3,8 +3,8 @@ import FoundationEssentials
 import GoCompat
 import V2Store
 
-/// The tree in an etcd 0.4 snapshot. Accepts the store's plain JSON, or the snapshot file in which its Raft library wrapped that
-/// JSON.
+/// The tree in an etcd 0.4 snapshot. Accepts the store's plain JSON, or the snapshot file in which its Raft library
+/// wrapped that JSON.
 struct LegacySnapshot: Sendable {
     struct Key: Equatable, Sendable {
         let path: String
@@ -72,6 +72,8 @@ struct LegacySnapshot: Sendable {
     }
 
     private static func isHidden(_ path: TreePath, below top: TreePath) -> Bool {
-        path.bytes.dropFirst(top.bytes.count).split(separator: UInt8(ascii: "/")).contains { $0.first == UInt8(ascii: "_") }
+        path.bytes.dropFirst(top.bytes.count).split(separator: UInt8(ascii: "/")).contains {
+            $0.first == UInt8(ascii: "_")
+        }
     }
 }

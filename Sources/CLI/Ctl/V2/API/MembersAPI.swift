@@ -39,7 +39,8 @@ extension ClusterClient {
     /// - Throws: `UnexpectedResponse` for another status, with the server's reason if the request accepts one.
     @discardableResult
     mutating func send(
-        _ request: ClusterRequest, expecting statuses: some Sequence<Int> = 200..<300, before deadline: ContinuousClock.Instant?
+        _ request: ClusterRequest, expecting statuses: some Sequence<Int> = 200..<300,
+        before deadline: ContinuousClock.Instant?
     ) async throws -> HTTPClientResponse {
         let response = try await response(to: request, before: deadline)
         if statuses.contains(response.status) { return response }
@@ -54,11 +55,13 @@ extension ClusterClient {
         return message == "Internal Server Error" || message?.isEmpty == true ? nil : message
     }
 
-    /// Returns true if the server rejected the change itself. Otherwise the failure is transient, and another member may succeed.
+    /// Returns true if the server rejected the change itself. Otherwise the failure is transient, and another member
+    /// may succeed.
     static func isFinalRejection(_ response: HTTPClientResponse) -> Bool {
         guard let text = errorMessage(in: response) else { return false }
         let transientErrors = [
-            "request timed out", "request cancelled", "server stopped", "no leader", "no space left", "too many requests",
+            "request timed out", "request cancelled", "server stopped", "no leader", "no space left",
+            "too many requests",
         ]
         return !transientErrors.contains { text.hasPrefix("etcdserver: " + $0) }
     }

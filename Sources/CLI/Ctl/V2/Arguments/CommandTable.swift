@@ -103,7 +103,8 @@ enum CommandTable {
 
     /// Not in etcdctl. Shared with API 3.
     static let completion = Command(
-        name: "completion", usage: "print a shell completion script or the manual page", argumentsUsage: "bash|zsh|fish|man",
+        name: "completion", usage: "print a shell completion script or the manual page",
+        argumentsUsage: "bash|zsh|fish|man",
         action: .v2(CompletionCommand.run))
 
     /// Exists only in etcdctl 2.x.
@@ -128,7 +129,8 @@ enum CommandTable {
                 name: "remove", usage: "remove an existing member from the etcd cluster", argumentsUsage: "<memberID>",
                 action: .v2(MemberCommands.remove)),
             Command(
-                name: "update", usage: "update an existing member in the etcd cluster", argumentsUsage: "<memberID> <peerURLs>",
+                name: "update", usage: "update an existing member in the etcd cluster",
+                argumentsUsage: "<memberID> <peerURLs>",
                 action: .v2(MemberCommands.update)),
         ]))
 
@@ -138,7 +140,8 @@ enum CommandTable {
         name: "user", usage: "user add, grant and revoke subcommands",
         action: .group([
             Command(
-                name: "add", usage: "add a new user for the etcd cluster", argumentsUsage: "<user>", action: .v2(UserCommands.add)
+                name: "add", usage: "add a new user for the etcd cluster", argumentsUsage: "<user>",
+                action: .v2(UserCommands.add)
             ),
             Command(
                 name: "get", usage: "get details for a user", argumentsUsage: "<user>", action: .v2(UserCommands.get)),
@@ -154,7 +157,8 @@ enum CommandTable {
                 name: "revoke", usage: "revoke roles for an etcd user", argumentsUsage: "<user>", flags: [roles],
                 action: .v2(UserCommands.revoke)),
             Command(
-                name: "passwd", usage: "change password for a user", argumentsUsage: "<user>", action: .v2(UserCommands.passwd)),
+                name: "passwd", usage: "change password for a user", argumentsUsage: "<user>",
+                action: .v2(UserCommands.passwd)),
         ]))
 
     /// - Parameters:
@@ -173,7 +177,8 @@ enum CommandTable {
         name: "role", usage: "role add, grant and revoke subcommands",
         action: .group([
             Command(
-                name: "add", usage: "add a new role for the etcd cluster", argumentsUsage: "<role>", action: .v2(RoleCommands.add)
+                name: "add", usage: "add a new role for the etcd cluster", argumentsUsage: "<role>",
+                action: .v2(RoleCommands.add)
             ),
             Command(
                 name: "get", usage: "get details for a role", argumentsUsage: "<role>", action: .v2(RoleCommands.get)),
@@ -194,8 +199,10 @@ enum CommandTable {
         name: "auth", usage: "overall auth controls",
         action: .group([
             Command(
-                name: "enable", usage: "enable auth access controls", argumentsUsage: " ", action: .v2(AuthCommands.enable)),
+                name: "enable", usage: "enable auth access controls", argumentsUsage: " ",
+                action: .v2(AuthCommands.enable)),
             Command(
-                name: "disable", usage: "disable auth access controls", argumentsUsage: " ", action: .v2(AuthCommands.disable)),
+                name: "disable", usage: "disable auth access controls", argumentsUsage: " ",
+                action: .v2(AuthCommands.disable)),
         ]))
 }

@@ -20,7 +20,9 @@ extension Invocation {
 
     fileprivate func read<Value: Decodable>(_ type: Value.Type, at path: String) async throws -> Value {
         var client = try await connect()
-        return try await reportingErrors { try await client.send(.admin("GET", path), before: deadline).decoded(as: type) }
+        return try await reportingErrors {
+            try await client.send(.admin("GET", path), before: deadline).decoded(as: type)
+        }
     }
 
     func singleArgument(orFailWith text: String) throws(CommandError) -> String {
@@ -37,7 +39,8 @@ enum AuthCommands {
 
     private static func set(_ invocation: Invocation, isEnabled: Bool) async throws {
         guard invocation.arguments.isEmpty else { throw CommandError(lines: "No arguments accepted") }
-        try await invocation.sendAdmin(isEnabled ? .admin("PUT", "auth/enable", json: "") : .admin("DELETE", "auth/enable"))
+        try await invocation.sendAdmin(
+            isEnabled ? .admin("PUT", "auth/enable", json: "") : .admin("DELETE", "auth/enable"))
         invocation.console.line("Authentication \(isEnabled ? "Enabled" : "Disabled")")
     }
 }
@@ -95,7 +98,8 @@ enum UserCommands {
         let name = try invocation.singleArgument(orFailWith: missingNameMessage)
         let roles = invocation.flags.string("roles")
         guard !roles.isEmpty else { throw CommandError(lines: "No roles specified; please use `--roles`") }
-        try await change(invocation, make(name, roles.split(separator: ",", omittingEmptySubsequences: false).map(String.init)))
+        try await change(
+            invocation, make(name, roles.split(separator: ",", omittingEmptySubsequences: false).map(String.init)))
         invocation.console.safeLine("User \(name) updated")
     }
 
@@ -134,7 +138,8 @@ enum RoleCommands {
         guard (try? existing?.decoded(as: RoleRecord.self)) == nil else {
             throw CommandError(lines: "Role \(name) already exists")
         }
-        let request = try ClusterRequest.admin("PUT", "auth/roles/\(name)", body: RoleChange(role: name, permissions: .init()))
+        let request = try ClusterRequest.admin(
+            "PUT", "auth/roles/\(name)", body: RoleChange(role: name, permissions: .init()))
         try await invocation.reportingErrors { try await client.send(request, before: invocation.deadline) }
         invocation.console.safeLine("Role \(name) created")
     }
@@ -163,13 +168,17 @@ enum RoleCommands {
         try await update(invocation) { RoleChange(role: $0, revoke: $1) }
     }
 
-    private static func update(_ invocation: Invocation, _ make: (String, RoleRecord.Permissions) -> RoleChange) async throws {
+    private static func update(_ invocation: Invocation, _ make: (String, RoleRecord.Permissions) -> RoleChange)
+        async throws
+    {
         let name = try invocation.singleArgument(orFailWith: missingNameMessage)
         let flags = invocation.flags
         let path = flags.string("path")
         guard !path.isEmpty else { throw CommandError(lines: "No path specified; please use `--path`") }
         let canonical = GoText.cleaned(path: path)
-        guard canonical == path else { throw CommandError(lines: "Not canonical path; please use `--path=\(canonical)`") }
+        guard canonical == path else {
+            throw CommandError(lines: "Not canonical path; please use `--path=\(canonical)`")
+        }
         guard [flags.bool("read"), flags.bool("write"), flags.bool("readwrite")].count(where: { $0 }) == 1 else {
             throw CommandError(lines: "Please specify exactly one of --read, --write or --readwrite")
         }

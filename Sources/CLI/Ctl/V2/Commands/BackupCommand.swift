@@ -42,7 +42,8 @@ enum BackupCommand {
         return try await Restore.backUp(into: target, walDirectory: walDirectory) { incoming in
             try await client.withStreamedResponse(to: "/etclite/backup") { head, body in
                 guard head.status == 200 else {
-                    throw CommandError(lines: "backup request failed: the server returned \(head.status) \(head.reason)")
+                    throw CommandError(
+                        lines: "backup request failed: the server returned \(head.status) \(head.reason)")
                 }
                 if head.headers["X-Etclite-May-Be-Stale"] != nil {
                     invocation.console.errorLine("note: \(IncomingBackup.staleNotice)")

@@ -40,7 +40,9 @@ enum ClusterHealthCommand {
     private static func isHealthy(_ member: Member, _ http: HTTPClient, _ invocation: Invocation) async -> Bool {
         let console = invocation.console
         guard !member.clientURLs.isEmpty else {
-            console.line("\(console.style.paint("member \(member.id) is unreachable", .red)): no available published client urls")
+            console.line(
+                "\(console.style.paint("member \(member.id) is unreachable", .red)): no available published client urls"
+            )
             return false
         }
         for url in member.clientURLs {
@@ -56,12 +58,16 @@ enum ClusterHealthCommand {
             }
         }
         let urls = member.clientURLs.joined(separator: " ")
-        console.line("\(console.style.paint("member \(member.id) is unreachable", .red)): [\(urls)] are all unreachable")
+        console.line(
+            "\(console.style.paint("member \(member.id) is unreachable", .red)): [\(urls)] are all unreachable")
         return false
     }
 
-    /// Unlike etcdctl, uses a timeout, so that a member that accepts connections but never responds cannot hang the check.
-    private static func reportsHealthy(at url: String, _ http: HTTPClient, _ invocation: Invocation) async throws -> Bool {
+    /// Unlike etcdctl, uses a timeout, so that a member that accepts connections but never responds cannot hang the
+    /// check.
+    private static func reportsHealthy(at url: String, _ http: HTTPClient, _ invocation: Invocation) async throws
+        -> Bool
+    {
         let timeout = invocation.options.requestTimeout
         let deadlines = HTTPClientDeadlines(head: timeout > .zero ? timeout : nil)
         let response = try await http.response(

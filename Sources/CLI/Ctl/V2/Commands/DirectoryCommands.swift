@@ -57,7 +57,8 @@ enum DirectoryCommands {
     /// Appends the paths of a node and its descendants, one per line.
     private static func append(_ node: KeyNode, marksDirectories: Bool, _ style: OutputStyle, to lines: inout String) {
         lines +=
-            (node.isDirectory ? style.paint(node.key, .blue) : node.key) + (marksDirectories && node.isDirectory ? "/\n" : "\n")
+            (node.isDirectory ? style.paint(node.key, .blue) : node.key)
+            + (marksDirectories && node.isDirectory ? "/\n" : "\n")
         for child in node.nodes ?? [] { append(child, marksDirectories: marksDirectories, style, to: &lines) }
     }
 }

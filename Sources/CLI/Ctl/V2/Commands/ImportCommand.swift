@@ -56,7 +56,9 @@ enum ImportCommand {
         if let expiration = key.expiration {
             // Clamp the value, because the file may contain any year.
             let seconds = Int64(min(max(expiration.timeIntervalSinceNow.rounded(.up), 0), 1e15))
-            if seconds < minTTLSeconds { console.errorLine("extending key \(key.path)'s ttl to \(minTTLSeconds) seconds") }
+            if seconds < minTTLSeconds {
+                console.errorLine("extending key \(key.path)'s ttl to \(minTTLSeconds) seconds")
+            }
             form["ttl"] = Array(String(max(seconds, minTTLSeconds)).utf8)
         }
         return form

@@ -71,7 +71,8 @@ package struct Invocation: Sendable {
 
     /// Returns a client whose endpoints are synced with the cluster's member list, unless `--no-sync` is set.
     ///
-    /// A sync error other than a connection error or an empty list is ignored, because the configured endpoints may still work.
+    /// A sync error other than a connection error or an empty list is ignored, because the configured endpoints may
+    /// still work.
     ///
     /// - Throws: `CommandError`.
     func connect(syncs: Bool = true) async throws -> ClusterClient {

@@ -24,7 +24,8 @@ enum KeyCommands {
         guard invocation.flags.bool("in-order") else {
             return try await put(invocation, query: ["prevExist": "false"], isOneShot: true)
         }
-        let response = try await invocation.send(.post(invocation.key(), form: invocation.form(value: invocation.value())))
+        let response = try await invocation.send(
+            .post(invocation.key(), form: invocation.form(value: invocation.value())))
         invocation.print(response)
     }
 
@@ -38,7 +39,8 @@ enum KeyCommands {
 
     private static func put(_ invocation: Invocation, query: [String: String], isOneShot: Bool) async throws {
         let response = try await invocation.send(
-            .put(invocation.key(), form: invocation.form(value: invocation.value()), query: query, isOneShot: isOneShot))
+            .put(invocation.key(), form: invocation.form(value: invocation.value()), query: query, isOneShot: isOneShot)
+        )
         invocation.print(response)
     }
 

@@ -32,7 +32,8 @@ enum MemberCommands {
         let rows = members.map { member in
             let state = member.name.isEmpty ? "unstarted" : member.id == leader ? "leader" : "follower"
             return [
-                member.id, member.name, state, member.peerURLs.joined(separator: ","), member.clientURLs.joined(separator: ","),
+                member.id, member.name, state, member.peerURLs.joined(separator: ","),
+                member.clientURLs.joined(separator: ","),
             ]
         }
         let header = ["ID", "NAME", "STATE", "PEER URLS", "CLIENT URLS"]
@@ -47,7 +48,9 @@ enum MemberCommands {
 
     /// Adds a member and prints the environment variables to start it with.
     @Sendable static func add(_ invocation: Invocation) async throws {
-        guard invocation.arguments.count == 2, let name = invocation.arguments.first, let url = invocation.arguments.last else {
+        guard invocation.arguments.count == 2, let name = invocation.arguments.first,
+            let url = invocation.arguments.last
+        else {
             throw CommandError(lines: "Provide a name and a single member peerURL")
         }
         if let problem = EndpointURL.validationError(url) { throw CommandError(lines: problem) }
@@ -88,7 +91,8 @@ enum MemberCommands {
         }
         do {
             // 410 Gone means that the member was already removed.
-            try await client.send(.admin("DELETE", "members/" + id), expecting: [204, 410], before: invocation.deadline)
+            try await client.send(
+                .admin("DELETE", "members/" + id), expecting: [204, 410], before: invocation.deadline)
         } catch {
             throw CommandError(
                 text: "Received an error trying to remove member \(id): \(error)", status: CommandError.badArguments)
@@ -97,9 +101,12 @@ enum MemberCommands {
     }
 
     @Sendable static func update(_ invocation: Invocation) async throws {
-        guard invocation.arguments.count == 2, let id = invocation.arguments.first, let list = invocation.arguments.last else {
+        guard invocation.arguments.count == 2, let id = invocation.arguments.first, let list = invocation.arguments.last
+        else {
             throw CommandError(
-                lines: "Provide an ID and a list of comma separated peerURL (0xabcd http://example.com,http://example1.com)")
+                lines:
+                    "Provide an ID and a list of comma separated peerURL (0xabcd http://example.com,http://example1.com)"
+            )
         }
         let urls = list.split(separator: ",", omittingEmptySubsequences: false).map { String($0) }
         if let problem = urls.lazy.compactMap({ EndpointURL.validationError($0) }).first {

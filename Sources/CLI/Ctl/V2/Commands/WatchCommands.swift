@@ -1,4 +1,5 @@
-/// The `watch` and `exec-watch` commands: a sequence of long polls, each starting after the index of the previous event.
+/// The `watch` and `exec-watch` commands: a sequence of long polls, each starting after the index of the previous
+/// event.
 enum WatchCommands {
     @Sendable static func watch(_ invocation: Invocation) async throws {
         let client = try await invocation.connect()

@@ -11,7 +11,9 @@ extension V3 {
             /// The reason why the lease could not be renewed.
             var failure: CallError?
 
-            var description: String { "session expired" + (failure.map { ": its lease was not renewed in time (\($0))" } ?? "") }
+            var description: String {
+                "session expired" + (failure.map { ": its lease was not renewed in time (\($0))" } ?? "")
+            }
         }
 
         /// The session's place in a queue.
@@ -40,8 +42,8 @@ extension V3 {
             guard try await client.call(.leaseKeepAlive, .with { $0.id = response.id }).ttl > 0 else { throw Expired() }
         }
 
-        /// Creates a key under `name/`, waits until all keys created there before it are deleted, and runs `body`. Then revokes the
-        /// lease, which deletes the key.
+        /// Creates a key under `name/`, waits until all keys created there before it are deleted, and runs `body`. Then
+        /// revokes the lease, which deletes the key.
         ///
         /// - Parameter body: Receives the key and its state. It is cancelled as soon as the session expires.
         /// - Throws: `Expired`, `CallError`, the error of `body`, or `CommandError` after an interrupt during the wait.
@@ -68,7 +70,9 @@ extension V3 {
 
         /// Ends only with an error.
         @Sendable private func keepAlive() async throws {
-            do { try await client.keepAlive(lease: lease, seconds: seconds, since: requestedAt) } catch let failure as CallError {
+            do { try await client.keepAlive(lease: lease, seconds: seconds, since: requestedAt) } catch let failure
+                as CallError
+            {
                 throw Expired(failure: failure)
             }
             throw Expired()
@@ -131,7 +135,8 @@ extension V3 {
             }
         }
 
-        /// Throws `Expired` when the key is deleted. A renewal would show a revoked lease only up to a third of the TTL later.
+        /// Throws `Expired` when the key is deleted. A renewal would show a revoked lease only up to a third of the TTL
+        /// later.
         private func requireKey(of claim: Claim) async throws {
             var revision = claim.created
             while true {
@@ -175,7 +180,8 @@ extension V3 {
 }
 
 extension ControlContext {
-    fileprivate func unlessInterrupted<Value: Sendable>(_ operation: @escaping @Sendable () async throws -> Value) async throws
+    fileprivate func unlessInterrupted<Value: Sendable>(_ operation: @escaping @Sendable () async throws -> Value)
+        async throws
         -> Value
     {
         try await V3.race(

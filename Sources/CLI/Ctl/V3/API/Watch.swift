@@ -16,8 +16,8 @@ extension V3 {
         /// The next revision to receive; 0 starts after the current revision.
         var revision: Int64 = 0
 
-        /// Passes events, progress notifications and the cancellation to `consume`, until it returns false or the server cancels
-        /// the watch.
+        /// Passes events, progress notifications and the cancellation to `consume`, until it returns false or the
+        /// server cancels the watch.
         ///
         /// - Parameter requestsProgress: Requests one progress notification, which follows all earlier events.
         mutating func run(requestsProgress: Bool = false, _ consume: (Etcdserverpb_WatchResponse) async throws -> Bool)
@@ -82,7 +82,8 @@ extension V3 {
             }
         }
 
-        /// A server rejects the token of a watch by cancelling it. etcd 3.4 then gives "permission denied" as the reason.
+        /// A server rejects the token of a watch by cancelling it. etcd 3.4 then gives "permission denied" as the
+        /// reason.
         private static func mayBlameToken(_ cancellation: Etcdserverpb_WatchResponse?) -> Bool {
             guard let reason = cancellation?.cancelReason else { return false }
             return CallError.blamesToken(reason) || reason.hasSuffix("permission denied")

@@ -1,5 +1,6 @@
 extension V3 {
-    /// The release of etcd's tools whose version and columns are printed. Scripts select columns by position, and 3.6 inserted some.
+    /// The release of etcd's tools whose version and columns are printed. Scripts select columns by position, and 3.6
+    /// inserted some.
     enum EtcdRelease: String, Sendable {
         case v35 = "3.5"
         case v36 = "3.6"

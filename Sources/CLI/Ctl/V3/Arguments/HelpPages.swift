@@ -17,7 +17,9 @@ extension V3 {
             let rows = shared.flatMap { Self.rows(of: $0, path: $0.name) } + [("help", "Help about any command")]
             var list = Self.aligned(rows.sorted { $0.0 < $1.0 }, indent: "\t")
             if !own.isEmpty {
-                list += "\nCOMMANDS OF ETCLITE:\n" + Self.aligned(own.flatMap { Self.rows(of: $0, path: $0.name) }, indent: "\t")
+                list +=
+                    "\nCOMMANDS OF ETCLITE:\n"
+                    + Self.aligned(own.flatMap { Self.rows(of: $0, path: $0.name) }, indent: "\t")
             }
             return """
                 NAME:

@@ -3,8 +3,8 @@ import GoCompat
 extension V3 {
     /// Tokenizes the lines that a command reads from stdin.
     enum InputLine {
-        /// Splits a line into words at whitespace, respecting quotes. Double-quoted words use Go's escapes, so they can contain
-        /// any bytes.
+        /// Splits a line into words at whitespace, respecting quotes. Double-quoted words use Go's escapes, so they can
+        /// contain any bytes.
         ///
         /// - Throws: `CommandError` for an invalid escape.
         static func words(of line: [UInt8]) throws(CommandError) -> [[UInt8]] {

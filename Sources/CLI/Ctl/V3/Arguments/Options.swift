@@ -23,28 +23,39 @@ extension V3 {
         var token: String? { values.optionalString("auth-jwt-token") }
 
         static let flags: [Flag] = [
-            Flag("auth-jwt-token", kind: .string(), usage: "authenticate with this token instead of a user and password"),
-            Flag("cacert", kind: .string(), usage: "verify certificates of TLS-enabled secure servers using this CA bundle"),
+            Flag(
+                "auth-jwt-token", kind: .string(), usage: "authenticate with this token instead of a user and password"),
+            Flag(
+                "cacert", kind: .string(),
+                usage: "verify certificates of TLS-enabled secure servers using this CA bundle"),
             Flag("cert", kind: .string(), usage: "identify secure client using this TLS certificate file"),
             Flag(
                 "command-timeout", kind: .duration(default: 5_000_000_000, text: "5s"),
                 usage: "timeout for short running command (excluding dial timeout)"),
             Flag("debug", kind: .bool, usage: "enable client-side debug logging"),
             Flag(
-                "dial-timeout", kind: .duration(default: 2_000_000_000, text: "2s"), usage: "dial timeout for client connections"),
+                "dial-timeout", kind: .duration(default: 2_000_000_000, text: "2s"),
+                usage: "dial timeout for client connections"),
             Flag(
-                "discovery-srv", "d", kind: .string(), usage: "domain name to query for SRV records describing cluster endpoints"),
+                "discovery-srv", "d", kind: .string(),
+                usage: "domain name to query for SRV records describing cluster endpoints"),
             Flag("discovery-srv-name", kind: .string(), usage: "service name to query when using DNS discovery"),
             Flag("endpoints", kind: .strings, placeholder: "[\(defaultEndpoint)]", usage: "gRPC endpoints"),
             Flag(
                 "etcd-version", kind: .string(default: EtcdRelease.standard.rawValue),
                 usage: "print the version and the columns of this release of etcd's tools (3.5, 3.6, 3.7)"),
             Flag("hex", kind: .bool, usage: "print byte strings as hex encoded strings"),
-            Flag("insecure-discovery", kind: .boolDefaultTrue, usage: "accept insecure SRV records describing cluster endpoints"),
+            Flag(
+                "insecure-discovery", kind: .boolDefaultTrue,
+                usage: "accept insecure SRV records describing cluster endpoints"),
             Flag(
                 "insecure-skip-tls-verify", kind: .bool,
-                usage: "skip server certificate verification (CAUTION: this option should be enabled only for testing purposes)"),
-            Flag("insecure-transport", kind: .boolDefaultTrue, usage: "disable transport security for client connections"),
+                usage:
+                    "skip server certificate verification (CAUTION: this option should be enabled only for testing purposes)"
+            ),
+            Flag(
+                "insecure-transport", kind: .boolDefaultTrue, usage: "disable transport security for client connections"
+            ),
             Flag(
                 "keepalive-time", kind: .duration(default: 2_000_000_000, text: "2s"),
                 usage: "keepalive time for client connections"),
@@ -57,7 +68,9 @@ extension V3 {
             Flag(
                 "password", kind: .string(),
                 usage: "password for authentication (if this option is used, --user option shouldn't include password)"),
-            Flag("user", kind: .string(), usage: "username[:password] for authentication (prompt if password is not supplied)"),
+            Flag(
+                "user", kind: .string(),
+                usage: "username[:password] for authentication (prompt if password is not supplied)"),
             Flag(
                 "write-out", "w", kind: .string(default: "simple"),
                 usage: "set the output format (fields, json, protobuf, simple, table)"),
@@ -83,7 +96,8 @@ extension V3 {
             }
             self.release = release
             let formatName = flags.string("write-out")
-            guard let format = acceptsYAML && formatName == "yaml" ? .simple : Printer.Format(rawValue: formatName) else {
+            guard let format = acceptsYAML && formatName == "yaml" ? .simple : Printer.Format(rawValue: formatName)
+            else {
                 throw CommandError(v3: "unsupported output format", status: CommandError.badFeature)
             }
             self.format = format
@@ -97,7 +111,9 @@ extension V3 {
 
         /// The settings of a client, with the meaning that etcdctl gives to a duration of 0.
         fileprivate var clientSettings: V3Client.Settings {
-            func positive(_ name: String) -> Duration? { values.duration(name) > 0 ? .nanoseconds(values.duration(name)) : nil }
+            func positive(_ name: String) -> Duration? {
+                values.duration(name) > 0 ? .nanoseconds(values.duration(name)) : nil
+            }
             var settings = V3Client.Settings()
             // Large, because a range response can contain every key.
             settings.maxMessageBytes = 1 << 30
@@ -120,7 +136,9 @@ extension V3 {
         var scheme: String { settings.isEmpty && !isRequired ? "http://" : "https://" }
 
         func load() throws(CommandError) -> TLSPolicy {
-            do throws(TLSError) { return try .forClient(settings) } catch { throw CommandError(usage: error.description) }
+            do throws(TLSError) { return try .forClient(settings) } catch {
+                throw CommandError(usage: error.description)
+            }
         }
     }
 
@@ -150,14 +168,17 @@ extension V3 {
         /// Returns a client for the endpoints, authenticated if a user is configured.
         ///
         /// - Throws: `CommandError`.
-        package func connect() async throws -> Client { try await unauthenticatedClient().authenticated(as: credentials()) }
+        package func connect() async throws -> Client {
+            try await unauthenticatedClient().authenticated(as: credentials())
+        }
 
         /// Returns a client without authenticating.
         ///
         /// - Parameter moreDefaults: Endpoints to try after the default one, if the user gave none.
         package func unauthenticatedClient(moreDefaults: [String] = []) async throws -> Client {
             let values = options.values
-            for name in ["cert", "key", "cacert"] where values.given.contains(name) && values.optionalString(name) == nil {
+            for name in ["cert", "key", "cacert"]
+            where values.given.contains(name) && values.optionalString(name) == nil {
                 throw CommandError(usage: "empty string is passed to --\(name) option")
             }
             var texts = try await context.discoverEndpoints(
@@ -174,7 +195,8 @@ extension V3 {
             var settings = options.clientSettings
             settings.report = console.errorLine
             return try Client(
-                endpoints: addresses.map { try Self.endpoint($0, scheme: tls.scheme) }, http: context.http.with(tls.load()),
+                endpoints: addresses.map { try Self.endpoint($0, scheme: tls.scheme) },
+                http: context.http.with(tls.load()),
                 settings: settings, token: token)
         }
 
@@ -199,7 +221,9 @@ extension V3 {
         func credentials(user: String?, password: String?) throws(CommandError) -> Credentials? {
             guard let user else { return nil }
             if let password { return (user, password) }
-            if let colon = user.firstIndex(of: ":") { return (String(user[..<colon]), String(user[user.index(after: colon)...])) }
+            if let colon = user.firstIndex(of: ":") {
+                return (String(user[..<colon]), String(user[user.index(after: colon)...]))
+            }
             guard let typed = console.readPassword("Password: ") else { throw CommandError(v3: "EOF") }
             return (user, typed)
         }

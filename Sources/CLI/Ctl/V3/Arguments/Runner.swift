@@ -52,14 +52,17 @@ extension V3 {
                 parsed.flags.setDefault(of: flag)
             }
             if parsed.flags.bool("help") { return context.console.out(page) }
-            if parsed.flags.bool("v2"), parsed.flags.bool("v3") { throw CommandError(usage: "give either --v2 or --v3") }
+            if parsed.flags.bool("v2"), parsed.flags.bool("v3") {
+                throw CommandError(usage: "give either --v2 or --v3")
+            }
             switch command.action {
             case .v3(let body):
                 var context = context
                 // No other text may pass for a part of a script, and that includes the progress.
                 let printsScript = parsed.flags.bool("script")
                 if printsScript { context.console.printErrorsAsComments() }
-                var options = try Options(parsed.flags, environment: context.environment, acceptsYAML: command.printsYAML)
+                var options = try Options(
+                    parsed.flags, environment: context.environment, acceptsYAML: command.printsYAML)
                 if group?.usesKubeadm == true,
                     let found = context.kubeadm.variables(completing: options, console: context.console)
                 {
@@ -67,7 +70,9 @@ extension V3 {
                     options = try Options(parsed.flags, environment: environment, acceptsYAML: command.printsYAML)
                 }
                 let isOwn = context.extraCommands.contains { $0.name == (group ?? command).name }
-                if isOwn, !printsScript { context.console.startProgress("reading", isForced: parsed.flags.bool("progress")) }
+                if isOwn, !printsScript {
+                    context.console.startProgress("reading", isForced: parsed.flags.bool("progress"))
+                }
                 do {
                     try await body(Invocation(words: parsed, options: options, context: context))
                 } catch let failure as CallError {
@@ -107,12 +112,14 @@ extension V3 {
             // Any two letters are similar to `du`, so the commands that etcdctl lacks must also share the first letter.
             let unrelated = context.extraCommands.map(\.name).filter { $0.first != word.first }
             let similar = commands.filter(\.isSupported).map(\.name).filter {
-                ($0.hasPrefix(word.lowercased()) || Spelling.distance(word.lowercased(), $0) <= 2) && !unrelated.contains($0)
+                ($0.hasPrefix(word.lowercased()) || Spelling.distance(word.lowercased(), $0) <= 2)
+                    && !unrelated.contains($0)
             }
             let hint = similar.isEmpty ? "" : "\n\nDid you mean this?\n" + similar.map { "\t\($0)\n" }.joined()
             let text = "Error: unknown command \"\(word)\" for \"\(help.program)\"" + hint
             return CommandError(
-                lines: "\(text)\nRun '\(help.program) --help' for usage.\n\(text)" + help.program.hint(forUnknown: word))
+                lines: "\(text)\nRun '\(help.program) --help' for usage.\n\(text)" + help.program.hint(forUnknown: word)
+            )
         }
 
         /// Finds a command by its full name or a unique prefix.

@@ -5,7 +5,8 @@ extension V3 {
     enum CommandTable {
         static let commands: [Command] =
             [
-                get, put, del, txn, compaction, alarm, defrag, endpoint, moveLeader, watch, version(of: "etcdctl"), lease,
+                get, put, del, txn, compaction, alarm, defrag, endpoint, moveLeader, watch, version(of: "etcdctl"),
+                lease,
                 member, snapshot, mirror,
                 lock, elect, auth, user,
                 role, check, DowngradeCommands.command, Ctl.CommandTable.completion,
@@ -24,7 +25,8 @@ extension V3 {
                 text("consistency", "Linearizable(l) or Serializable(s)", default: "l"),
                 text("order", "Order of results; ASCEND or DESCEND (ASCEND by default)"),
                 text("sort-by", "Sort target; CREATE, KEY, MODIFY, VALUE, or VERSION"),
-                Flag("limit", kind: .int, usage: "Maximum number of results"), bool("prefix", "Get keys with matching prefix"),
+                Flag("limit", kind: .int, usage: "Maximum number of results"),
+                bool("prefix", "Get keys with matching prefix"),
                 bool("from-key", "Get keys that are greater than or equal to the given key using byte compare"),
                 Flag("rev", kind: .int, usage: "Specify the kv revision"), bool("keys-only", "Get only the keys"),
                 bool("count-only", "Get only the count"),
@@ -90,7 +92,9 @@ extension V3 {
 
         private static let defrag = Command(
             name: "defrag", usage: "Defragments the storage of the etcd members with given endpoints",
-            flags: [cluster, text("data-dir", "Optional. If present, defragments a data directory not in use by etcd.")],
+            flags: [
+                cluster, text("data-dir", "Optional. If present, defragments a data directory not in use by etcd."),
+            ],
             action: .v3(MaintenanceCommands.defragment))
 
         private static let endpoint = Command(
@@ -119,11 +123,13 @@ extension V3 {
         private static let watch = Command(
             name: "watch", usage: "Watches events stream on keys or prefixes",
             argumentsUsage: "[options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
-            flags: [Flag("interactive", "i", kind: .bool, usage: "Interactive mode")] + watchFlags, action: .v3(WatchCommand.run))
+            flags: [Flag("interactive", "i", kind: .bool, usage: "Interactive mode")] + watchFlags,
+            action: .v3(WatchCommand.run))
 
         /// Also accepted by each `watch` line in interactive mode.
         static let watchFlags = [
-            bool("prefix", "Watch on a prefix if prefix is set"), Flag("rev", kind: .int, usage: "Revision to start watching"),
+            bool("prefix", "Watch on a prefix if prefix is set"),
+            Flag("rev", kind: .int, usage: "Revision to start watching"),
             bool("prev-kv", "get the previous key-value pair before the event happens"),
             bool("progress-notify", "print the revision periodically while there are no events"),
         ]
@@ -131,19 +137,24 @@ extension V3 {
         static func version(of program: String) -> Command {
             Command(
                 name: "version", usage: "Prints the version of \(program)",
-                action: .v3 { $0.console.out($0.options.release.versionText(of: program) + $0.context.program.releaseLine) })
+                action: .v3 {
+                    $0.console.out($0.options.release.versionText(of: program) + $0.context.program.releaseLine)
+                })
         }
 
         private static let lease = Command(
             name: "lease", usage: "Lease related commands", argumentsUsage: "<subcommand>",
             action: .group([
-                Command(name: "grant", usage: "Creates leases", argumentsUsage: "<ttl>", action: .v3(LeaseCommands.grant)),
+                Command(
+                    name: "grant", usage: "Creates leases", argumentsUsage: "<ttl>", action: .v3(LeaseCommands.grant)),
                 Command(
                     name: "keep-alive", usage: "Keeps leases alive (renew)", argumentsUsage: "[options] <leaseID>",
                     flags: [bool("once", "Resets the keep-alive time to its original value and exits immediately")],
                     action: .v3(LeaseCommands.keepAlive)),
                 Command(name: "list", usage: "List all active leases", action: .v3(LeaseCommands.list)),
-                Command(name: "revoke", usage: "Revokes leases", argumentsUsage: "<leaseID>", action: .v3(LeaseCommands.revoke)),
+                Command(
+                    name: "revoke", usage: "Revokes leases", argumentsUsage: "<leaseID>",
+                    action: .v3(LeaseCommands.revoke)),
                 Command(
                     name: "timetolive", usage: "Get lease information", argumentsUsage: "<leaseID> [options]",
                     flags: [bool("keys", "Get keys attached to this lease")], action: .v3(LeaseCommands.timeToLive)),
@@ -184,7 +195,8 @@ extension V3 {
             action: .group([
                 snapshotRestore,
                 Command(
-                    name: "save", usage: "Stores an etcd node backend snapshot to a given file", argumentsUsage: "<filename>",
+                    name: "save", usage: "Stores an etcd node backend snapshot to a given file",
+                    argumentsUsage: "<filename>",
                     action: .v3(SnapshotCommands.save)),
                 snapshotStatus,
             ]))
@@ -206,7 +218,8 @@ extension V3 {
                     "List of this member's peer URLs to advertise to the rest of the cluster",
                     default: "http://localhost:2380"),
                 text("name", "Human-readable name for this member", default: "default"),
-                bool("skip-hash-check", "Ignore snapshot integrity hash value (required if copied from data directory)"),
+                bool(
+                    "skip-hash-check", "Ignore snapshot integrity hash value (required if copied from data directory)"),
                 text("initial-memory-map-size", "No effect: it tunes bbolt", default: "0"),
                 text("bump-revision", "How much to increase the latest revision after restore", default: "0"),
                 bool(
@@ -227,27 +240,35 @@ extension V3 {
             argumentsUsage: "[options] <destination>",
             flags: [
                 text("prefix", "Key-value prefix to mirror"),
-                text("dest-prefix", "destination prefix to mirror a prefix to a different prefix in the destination cluster"),
+                text(
+                    "dest-prefix",
+                    "destination prefix to mirror a prefix to a different prefix in the destination cluster"),
                 bool("no-dest-prefix", "mirror key-values to the root of the destination cluster"),
                 text("dest-user", "username[:password] for the destination cluster"),
                 text("dest-password", "password for the destination cluster, if --dest-user has none"),
-                Flag("rev", kind: .int, usage: "replicate the changes from this revision on, without copying the keys first"),
                 Flag(
-                    "max-txn-ops", kind: .number(default: 128), usage: "the most operations in one transaction at the destination"
+                    "rev", kind: .int,
+                    usage: "replicate the changes from this revision on, without copying the keys first"),
+                Flag(
+                    "max-txn-ops", kind: .number(default: 128),
+                    usage: "the most operations in one transaction at the destination"
                 ),
                 text("dest-cert", "Identify secure client using this TLS certificate file for the destination cluster"),
                 text("dest-key", "Identify secure client using this TLS key file"),
                 text("dest-cacert", "Verify certificates of TLS enabled secure servers using this CA bundle"),
                 Flag(
-                    "dest-insecure-transport", kind: .boolDefaultTrue, usage: "Disable transport security for client connections"),
+                    "dest-insecure-transport", kind: .boolDefaultTrue,
+                    usage: "Disable transport security for client connections"),
             ], action: .v3(MirrorCommand.run))
 
         private static let lock = Command(
             name: "lock", usage: "Acquires a named lock", argumentsUsage: "<lockname> [exec-command arg1 arg2 ...]",
-            flags: [Flag("ttl", kind: .number(default: 10), usage: "timeout for session")], action: .v3(LockCommand.run))
+            flags: [Flag("ttl", kind: .number(default: 10), usage: "timeout for session")], action: .v3(LockCommand.run)
+        )
 
         private static let elect = Command(
-            name: "elect", usage: "Observes and participates in leader election", argumentsUsage: "<election-name> [proposal]",
+            name: "elect", usage: "Observes and participates in leader election",
+            argumentsUsage: "<election-name> [proposal]",
             flags: [Flag("listen", "l", kind: .bool, usage: "observation mode")], action: .v3(ElectCommand.run))
 
         private static let auth = Command(
@@ -271,7 +292,9 @@ extension V3 {
                         Flag("new-user-password", kind: .string(), usage: "Supply password from the command line flag"),
                         Flag("no-password", kind: .bool, usage: "Create a user without password (CN based auth only)"),
                     ], action: .v3(UserCommands.add)),
-                Command(name: "delete", usage: "Deletes a user", argumentsUsage: "<user name>", action: .v3(UserCommands.delete)),
+                Command(
+                    name: "delete", usage: "Deletes a user", argumentsUsage: "<user name>",
+                    action: .v3(UserCommands.delete)),
                 Command(
                     name: "get", usage: "Gets detailed information of a user", argumentsUsage: "<user name> [options]",
                     flags: [Flag("detail", kind: .bool, usage: "Show permissions of roles granted to the user")],
@@ -299,15 +322,20 @@ extension V3 {
                 Flag("prefix", kind: .bool, usage: "\(verb) a prefix permission"),
                 Flag(
                     "from-key", kind: .bool,
-                    usage: "\(verb) a permission of keys that are greater than or equal to the given key using byte compare"),
+                    usage:
+                        "\(verb) a permission of keys that are greater than or equal to the given key using byte compare"
+                ),
             ]
         }
 
         private static let role = Command(
             name: "role", usage: "Role related commands", argumentsUsage: "<subcommand>",
             action: .group([
-                Command(name: "add", usage: "Adds a new role", argumentsUsage: "<role name>", action: .v3(RoleCommands.add)),
-                Command(name: "delete", usage: "Deletes a role", argumentsUsage: "<role name>", action: .v3(RoleCommands.delete)),
+                Command(
+                    name: "add", usage: "Adds a new role", argumentsUsage: "<role name>", action: .v3(RoleCommands.add)),
+                Command(
+                    name: "delete", usage: "Deletes a role", argumentsUsage: "<role name>",
+                    action: .v3(RoleCommands.delete)),
                 Command(
                     name: "get", usage: "Gets detailed information of a role", argumentsUsage: "<role name>",
                     action: .v3(RoleCommands.get)),
@@ -317,12 +345,14 @@ extension V3 {
                     flags: rangeFlags("grant"), action: .v3(RoleCommands.grantPermission)),
                 Command(name: "list", usage: "Lists all roles", action: .v3(RoleCommands.list)),
                 Command(
-                    name: "revoke-permission", usage: "Revokes a key from a role", argumentsUsage: "<role name> <key> [endkey]",
+                    name: "revoke-permission", usage: "Revokes a key from a role",
+                    argumentsUsage: "<role name> <key> [endkey]",
                     flags: rangeFlags("revoke"), action: .v3(RoleCommands.revokePermission)),
             ]))
 
         private static let check = Command(
-            name: "check", usage: "commands for checking properties of the etcd cluster", argumentsUsage: "<subcommand>",
+            name: "check", usage: "commands for checking properties of the etcd cluster",
+            argumentsUsage: "<subcommand>",
             action: .group([
                 Command(
                     name: "datascale",
@@ -341,7 +371,9 @@ extension V3 {
             [
                 Flag(
                     "load", kind: .string(default: "s"),
-                    usage: "The \(subject) check's workload model. Accepted workloads: s(small), m(medium), l(large), xl(xLarge)"),
+                    usage:
+                        "The \(subject) check's workload model. Accepted workloads: s(small), m(medium), l(large), xl(xLarge)"
+                ),
                 Flag(
                     "prefix", kind: .string(default: "/etcdctl-check-\(name ?? subject)/"),
                     usage: "The prefix for writing the \(subject) check's keys."),

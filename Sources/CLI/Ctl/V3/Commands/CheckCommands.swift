@@ -13,7 +13,9 @@ extension V3 {
         /// Puts per second and the number of clients, by workload.
         private static let rates = ["s": (150, 50), "m": (1000, 200), "l": (8000, 500), "xl": (15000, 1000)]
         /// The number of keys and of clients, by workload.
-        private static let sizes = ["s": (10_000, 50), "m": (100_000, 200), "l": (1_000_000, 500), "xl": (3_000_000, 1000)]
+        private static let sizes = [
+            "s": (10_000, 50), "m": (100_000, 200), "l": (1_000_000, 500), "xl": (3_000_000, 1000),
+        ]
         private static let seconds = 60
 
         @Sendable static func performance(_ invocation: Invocation) async throws {
@@ -89,7 +91,9 @@ extension V3 {
             await withTaskGroup(of: Void.self) { group in
                 for _ in 0..<clients {
                     group.addTask {
-                        while report.issued.add(1) <= keys { await put(prefix, keyBytes: 512, valueBytes: 512, client, report) }
+                        while report.issued.add(1) <= keys {
+                            await put(prefix, keyBytes: 512, valueBytes: 512, client, report)
+                        }
                     }
                 }
             }
@@ -101,7 +105,8 @@ extension V3 {
                 for (error, count) in errors { console.line("FAIL: ERROR(\(error)) -> \(count)") }
                 throw CommandError(text: "", status: 1)
             }
-            console.line("PASS: Approximate system memory used : \(decimal((after - before) / 1_048_576, places: 2)) MB.")
+            console.line(
+                "PASS: Approximate system memory used : \(decimal((after - before) / 1_048_576, places: 2)) MB.")
         }
 
         /// Formats a number with a fixed count of decimal places, as `%f` does.
@@ -113,7 +118,9 @@ extension V3 {
             return String(decoding: text.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
         }
 
-        private static func model(_ invocation: Invocation, _ models: [String: (Int, Int)]) throws(CommandError) -> (Int, Int) {
+        private static func model(_ invocation: Invocation, _ models: [String: (Int, Int)]) throws(CommandError) -> (
+            Int, Int
+        ) {
             let load = invocation.flags.string("load")
             guard let model = models[abbreviations[load] ?? load] else {
                 throw CommandError(v3: "unknown load option \(load)", status: CommandError.badFeature)
@@ -131,7 +138,9 @@ extension V3 {
             }
         }
 
-        private static func put(_ prefix: String, keyBytes: Int, valueBytes: Int, _ client: Client, _ report: Report) async {
+        private static func put(_ prefix: String, keyBytes: Int, valueBytes: Int, _ client: Client, _ report: Report)
+            async
+        {
             let name = GoFormat.hex(UInt64.random(in: 0...UInt64.max), width: 16)
             let key = Array((prefix + name).utf8) + [UInt8](repeating: 0, count: keyBytes - 16)
             let request = Etcdserverpb_PutRequest.with {

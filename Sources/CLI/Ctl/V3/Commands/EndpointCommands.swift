@@ -58,7 +58,8 @@ extension V3 {
             guard invocation.printer.format != .simple else {
                 for result in results {
                     if let error = result.error {
-                        invocation.console.errorLine("\(result.endpoint) is unhealthy: failed to commit proposal: \(error)")
+                        invocation.console.errorLine(
+                            "\(result.endpoint) is unhealthy: failed to commit proposal: \(error)")
                     } else {
                         invocation.console.line(
                             "\(result.endpoint) is healthy: successfully committed proposal: took = \(result.took)")
@@ -123,7 +124,8 @@ extension V3 {
             var columns = [("endpoint", endpoint), ("ID", GoFormat.hex(id)), ("version", status.version)]
             columns += new(("storage version", status.storageVersion)) + [("db size", GoFormat.size(status.dbSize))]
             columns += new(
-                ("in use", GoFormat.size(status.dbSizeInUse)), ("percentage not in use", "\(100 - Int(min(max(used, 0), 100)))%"),
+                ("in use", GoFormat.size(status.dbSizeInUse)),
+                ("percentage not in use", "\(100 - Int(min(max(used, 0), 100)))%"),
                 ("quota", GoFormat.size(status.dbSizeQuota)))
             columns += [
                 ("is leader", "\(status.leader == id)"), ("is learner", "\(status.isLearner)"),
@@ -133,7 +135,9 @@ extension V3 {
             ]
             let downgrade = status.downgradeInfo
             return columns
-                + new(("downgrade target version", downgrade.targetVersion), ("downgrade enabled", "\(downgrade.enabled)"))
+                + new(
+                    ("downgrade target version", downgrade.targetVersion), ("downgrade enabled", "\(downgrade.enabled)")
+                )
         }
 
         @Sendable static func hash(_ invocation: Invocation) async throws {
@@ -169,7 +173,8 @@ extension V3 {
                     responses.append((endpoint.text, try await client.at(endpoint).call(method, request)))
                 } catch let failure as CallError {
                     lastError = failure
-                    invocation.console.errorLine("Failed to get the \(subject) of endpoint \(endpoint.text) (\(failure))")
+                    invocation.console.errorLine(
+                        "Failed to get the \(subject) of endpoint \(endpoint.text) (\(failure))")
                 }
             }
             return (responses, lastError)

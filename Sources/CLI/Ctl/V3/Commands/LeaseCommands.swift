@@ -8,7 +8,9 @@ import SwiftProtobuf
 extension V3 {
     enum LeaseCommands {
         @Sendable static func grant(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else { throw CommandError(usage: "lease grant command needs TTL argument") }
+            guard invocation.arguments.count == 1 else {
+                throw CommandError(usage: "lease grant command needs TTL argument")
+            }
             let seconds = try Int64(parsing: invocation.arguments[0]) { CommandError(usage: "bad TTL (\($0))") }
             let response = try await call(
                 .leaseGrant, .with { $0.ttl = seconds }, with: invocation.connect(), prefix: "failed to grant lease")
@@ -50,10 +52,13 @@ extension V3 {
             ]
             fields += keys.map { "\"Key\" : \(GoFormat.quoted($0))" }
             let list =
-                keys.isEmpty ? "null" : "[" + response.keys.map { "\"\($0.base64EncodedString())\"" }.joined(separator: ",") + "]"
+                keys.isEmpty
+                ? "null" : "[" + response.keys.map { "\"\($0.base64EncodedString())\"" }.joined(separator: ",") + "]"
             try invocation.printer.print(
                 lease: response.header, simple: { $0.add(line) }, fields: fields,
-                json: ["\"id\":\(response.id)", "\"ttl\":\(remaining)", "\"granted-ttl\":\(granted)", "\"keys\":\(list)"])
+                json: [
+                    "\"id\":\(response.id)", "\"ttl\":\(remaining)", "\"granted-ttl\":\(granted)", "\"keys\":\(list)",
+                ])
         }
 
         @Sendable static func list(_ invocation: Invocation) async throws {
@@ -72,7 +77,8 @@ extension V3 {
             func printRenewal(_ response: Etcdserverpb_LeaseKeepAliveResponse) throws {
                 let seconds = response.ttl
                 try invocation.printer.print(
-                    lease: response.header, simple: { $0.add("lease \(GoFormat.lease(id)) keepalived with TTL(\(seconds))") },
+                    lease: response.header,
+                    simple: { $0.add("lease \(GoFormat.lease(id)) keepalived with TTL(\(seconds))") },
                     fields: ["\"ID\" : \(invocation.printer.text(ofLease: id))", "\"TTL\" : \(seconds)"],
                     json: ["\"ID\":\(id)", "\"TTL\":\(seconds)"])
             }
@@ -91,7 +97,9 @@ extension V3 {
             } else if invocation.flags.bool("once") {
                 throw CommandError(v3: "etcdserver: requested lease not found", status: CommandError.badConnection)
             }
-            if invocation.printer.format == .simple { invocation.console.line("lease \(GoFormat.lease(id)) expired or revoked.") }
+            if invocation.printer.format == .simple {
+                invocation.console.line("lease \(GoFormat.lease(id)) expired or revoked.")
+            }
         }
 
         private static func id(_ invocation: Invocation, _ usage: String) throws(CommandError) -> Int64 {

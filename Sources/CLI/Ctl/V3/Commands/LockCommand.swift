@@ -25,9 +25,11 @@ extension V3 {
             }
         }
 
-        /// Runs the program to its end, even if the lock is lost, as etcdctl does. Ctrl-C reaches the program directly, and the lock
-        /// is held until it exits.
-        private static func runHoldingLock(_ program: [String], _ key: [UInt8], _ revision: Int64, _ invocation: Invocation)
+        /// Runs the program to its end, even if the lock is lost, as etcdctl does. Ctrl-C reaches the program directly,
+        /// and the lock is held until it exits.
+        private static func runHoldingLock(
+            _ program: [String], _ key: [UInt8], _ revision: Int64, _ invocation: Invocation
+        )
             async throws
         {
             var environment = invocation.context.environment
@@ -56,17 +58,21 @@ extension V3 {
             guard arguments.count == 1 || arguments.count == 2 else {
                 throw CommandError(usage: "elect takes one election name argument and an optional proposal argument")
             }
-            guard arguments.count == 2 || listens else { throw CommandError(usage: "no proposal argument but -l not set") }
+            guard arguments.count == 2 || listens else {
+                throw CommandError(usage: "no proposal argument but -l not set")
+            }
             guard arguments.count == 1 || !listens else { throw CommandError(usage: "proposal given but -l is set") }
             let client = try await invocation.connect()
             let context = invocation.context
             if listens {
                 let prefix = Array("\(arguments[0])/".utf8)
-                return try await V3.race(context.waitForInterrupt, { try await printLeaderChanges(prefix, client, invocation) })
+                return try await V3.race(
+                    context.waitForInterrupt, { try await printLeaderChanges(prefix, client, invocation) })
             }
             let session = try await Session(client, seconds: sessionSeconds)
             do {
-                try await session.withTurn(in: arguments[0], value: Array(arguments[1].utf8), context: context) { _, state in
+                try await session.withTurn(in: arguments[0], value: Array(arguments[1].utf8), context: context) {
+                    _, state in
                     try invocation.printer.print(range: state)
                     await context.waitForInterrupt()
                 }
@@ -76,7 +82,9 @@ extension V3 {
         }
 
         /// Prints each new leader, and each update of the leader's value.
-        private static func printLeaderChanges(_ prefix: [UInt8], _ client: Client, _ invocation: Invocation) async throws {
+        private static func printLeaderChanges(_ prefix: [UInt8], _ client: Client, _ invocation: Invocation)
+            async throws
+        {
             while true {
                 var request = KeyRange.prefix(prefix).rangeRequest
                 request.sortTarget = .create

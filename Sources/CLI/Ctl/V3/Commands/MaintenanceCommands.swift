@@ -53,7 +53,9 @@ extension V3 {
         }
 
         @Sendable static func defragment(_ invocation: Invocation) async throws {
-            guard invocation.flags.string("data-dir").isEmpty else { return try await OfflineCommands.defragment(invocation) }
+            guard invocation.flags.string("data-dir").isEmpty else {
+                return try await OfflineCommands.defragment(invocation)
+            }
             let client = try await invocation.selectedEndpoints()
             var hasFailed = false
             for endpoint in client.endpoints {
@@ -61,7 +63,8 @@ extension V3 {
                     let start = ContinuousClock.now
                     _ = try await client.at(endpoint).call(.defragment)
                     let took =
-                        invocation.options.release.hasNewColumns ? ". took \(GoFormat.duration(start.duration(to: .now)))" : ""
+                        invocation.options.release.hasNewColumns
+                        ? ". took \(GoFormat.duration(start.duration(to: .now)))" : ""
                     invocation.console.line("Finished defragmenting etcd member[\(endpoint.text)]\(took)")
                 } catch let failure as CallError {
                     hasFailed = true
@@ -72,7 +75,9 @@ extension V3 {
         }
 
         @Sendable static func moveLeader(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else { throw CommandError(usage: "move-leader command needs 1 argument") }
+            guard invocation.arguments.count == 1 else {
+                throw CommandError(usage: "move-leader command needs 1 argument")
+            }
             let target = try UInt64(parsing: invocation.arguments[0], radix: 16) { CommandError(usage: $0) }
             let client = try await invocation.connect()
             for endpoint in client.endpoints {
@@ -83,9 +88,11 @@ extension V3 {
                 let response = try await member.call(.moveLeader, .with { $0.targetID = target })
                 return try invocation.printer.print(
                     response,
-                    simple: { $0.add("Leadership transferred from \(GoFormat.hex(leader)) to \(GoFormat.hex(target))") })
+                    simple: { $0.add("Leadership transferred from \(GoFormat.hex(leader)) to \(GoFormat.hex(target))") }
+                )
             }
-            throw CommandError(usage: "no leader endpoint given at [\(client.endpoints.map(\.text).joined(separator: " "))]")
+            throw CommandError(
+                usage: "no leader endpoint given at [\(client.endpoints.map(\.text).joined(separator: " "))]")
         }
     }
 }

@@ -14,9 +14,12 @@ extension V3 {
         @Sendable static func run(_ invocation: Invocation) async throws {
             let flags = invocation.flags
             let text = flags.optionalString
-            guard invocation.arguments.count == 1 else { throw CommandError(usage: "make-mirror takes one destination argument") }
+            guard invocation.arguments.count == 1 else {
+                throw CommandError(usage: "make-mirror takes one destination argument")
+            }
             guard !flags.bool("no-dest-prefix") || text("dest-prefix") == nil else {
-                throw CommandError(usage: "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
+                throw CommandError(
+                    usage: "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
             }
             var files = TLSSettings()
             files.certificateFile = text("dest-cert")
@@ -78,7 +81,8 @@ extension V3 {
                 }
             }
 
-            /// Applies the events of each source revision as one transaction in the destination, or several if it has too many.
+            /// Applies the events of each source revision as one transaction in the destination, or several if it has
+            /// too many.
             private func apply(_ events: [Mvccpb_Event]) async throws {
                 var rest = events[...]
                 while let revision = rest.first?.kv.modRevision {

@@ -32,7 +32,8 @@ extension V3 {
                         "finished defragmenting \(path): \(sizes.before) bytes before, \(sizes.after) after")
                 } else {
                     invocation.console.errorLine(
-                        "note: \(path) is unchanged, because its server must recover it first; it then reclaims the space itself")
+                        "note: \(path) is unchanged, because its server must recover it first; it then reclaims the space itself"
+                    )
                 }
             } catch {
                 throw CommandError(v3: "Failed to defragment etcd data[\(path)] (\(error))")

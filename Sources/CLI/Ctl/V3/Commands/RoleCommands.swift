@@ -42,7 +42,8 @@ extension V3 {
                 throw CommandError(
                     usage: "role grant command requires role name, permission type, and key [endkey] as its argument")
             }
-            guard let type = Authpb_Permission.TypeEnum.allCases.first(where: { $0.name == arguments[1].uppercased() }) else {
+            guard let type = Authpb_Permission.TypeEnum.allCases.first(where: { $0.name == arguments[1].uppercased() })
+            else {
                 throw CommandError(usage: "invalid permission type: \(arguments[1])")
             }
             let range = try range(invocation.flags, Array(invocation.operands.dropFirst(2)))
@@ -59,7 +60,8 @@ extension V3 {
         @Sendable static func revokePermission(_ invocation: Invocation) async throws {
             let arguments = invocation.arguments
             guard arguments.count >= 2 else {
-                throw CommandError(usage: "role revoke-permission command requires role name and key [endkey] as its argument")
+                throw CommandError(
+                    usage: "role revoke-permission command requires role name and key [endkey] as its argument")
             }
             let range = try range(invocation.flags, Array(invocation.operands.dropFirst()))
             let request = Etcdserverpb_AuthRoleRevokePermissionRequest.with {
@@ -71,7 +73,8 @@ extension V3 {
             let key = arguments[1]
             let end = String(decoding: range.end, as: UTF8.self)
             let subject =
-                end.isEmpty ? "key \(key)" : range.end == KeyRange.zero ? "range [\(key), <open ended>" : "range [\(key), \(end))"
+                end.isEmpty
+                ? "key \(key)" : range.end == KeyRange.zero ? "range [\(key), <open ended>" : "range [\(key), \(end))"
             try invocation.printer.print(
                 done: response, response.header, "Permission of \(subject) is revoked from role \(arguments[0])")
         }
@@ -86,7 +89,8 @@ extension V3 {
             if keys[0].isEmpty { return KeyRange(key: KeyRange.zero, end: isPrefix || isOpen ? KeyRange.zero : []) }
             if keys.count > 1 {
                 guard !isPrefix, !isOpen else {
-                    throw CommandError(usage: "unexpected endkey argument with --\(isPrefix ? "prefix" : "from-key") flag")
+                    throw CommandError(
+                        usage: "unexpected endkey argument with --\(isPrefix ? "prefix" : "from-key") flag")
                 }
                 return KeyRange(key: keys[0], end: keys[1])
             }

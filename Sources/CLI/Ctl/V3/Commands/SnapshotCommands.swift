@@ -25,9 +25,13 @@ extension V3 {
                 var remainingBytes: UInt64? = nil
                 var received: UInt64 = 0
                 invocation.console.startProgress("waiting for the server's copy")
-                try await client.stream(.snapshot, [.init()], timeout: options.hasCommandTimeout ? options.commandTimeout : nil) {
+                try await client.stream(
+                    .snapshot, [.init()], timeout: options.hasCommandTimeout ? options.commandTimeout : nil
+                ) {
                     chunk in
-                    if received == 0, chunk.mayBeStale { invocation.console.errorLine("note: \(IncomingBackup.staleNotice)") }
+                    if received == 0, chunk.mayBeStale {
+                        invocation.console.errorLine("note: \(IncomingBackup.staleNotice)")
+                    }
                     try target.append(Array(chunk.blob))
                     remainingBytes = chunk.remainingBytes
                     received += UInt64(chunk.blob.count)
@@ -45,7 +49,9 @@ extension V3 {
             invocation.console.line("Snapshot saved at \(path)")
         }
 
-        private static func saveError(_ text: String) -> CommandError { CommandError(v3: text, status: CommandError.interrupted) }
+        private static func saveError(_ text: String) -> CommandError {
+            CommandError(v3: text, status: CommandError.interrupted)
+        }
 
         private static let sqliteMagic = Array("SQLite format 3\0".utf8)
 
@@ -114,7 +120,8 @@ extension V3 {
             for notice in snapshot.notices { invocation.console.errorLine("note: \(notice)") }
             if found.nodes > 0 {
                 invocation.console.errorLine(
-                    "note: only v3 keys are counted; the number of v2 keys and directories in this backup is \(found.nodes)")
+                    "note: only v3 keys are counted; the number of v2 keys and directories in this backup is \(found.nodes)"
+                )
             }
             let hash = found.hash
             let revision = found.revision
@@ -124,7 +131,8 @@ extension V3 {
             try invocation.printer.print(
                 simple: { $0.add(rows: [row]) },
                 fields: {
-                    $0.add("\"Hash\" : \(hash)", "\"Revision\" : \(revision)", "\"Keys\" : \(keys)", "\"Size\" : \(bytes)")
+                    $0.add(
+                        "\"Hash\" : \(hash)", "\"Revision\" : \(revision)", "\"Keys\" : \(keys)", "\"Size\" : \(bytes)")
                 },
                 json: { "{\"hash\":\(hash),\"revision\":\(revision),\"totalKey\":\(keys),\"totalSize\":\(bytes)}" },
                 table: { FramedTable.text(["hash", "revision", "total keys", "total size"], [row]) })
@@ -137,15 +145,18 @@ extension V3 {
             let members: RestoredMembership
             do throws(InitialCluster.InitialClusterError) {
                 members = try RestoredMembership(
-                    name: name, initialCluster: flags.given.contains("initial-cluster") ? flags.string("initial-cluster") : nil,
+                    name: name,
+                    initialCluster: flags.given.contains("initial-cluster") ? flags.string("initial-cluster") : nil,
                     advertised: flags.string("initial-advertise-peer-urls"))
             } catch { throw CommandError(v3: error.text) }
             let urls = members.peerURLs ?? []
             guard let revisionBump = UInt64(flags.string("bump-revision")) else {
-                throw CommandError(v3: "--bump-revision: \(flags.string("bump-revision")) is not a non-negative integer")
+                throw CommandError(
+                    v3: "--bump-revision: \(flags.string("bump-revision")) is not a non-negative integer")
             }
             var plan = Restore(
-                name: name, peerURLs: urls, otherMembers: members.otherMembers, token: flags.string("initial-cluster-token"),
+                name: name, peerURLs: urls, otherMembers: members.otherMembers,
+                token: flags.string("initial-cluster-token"),
                 indexBump: revisionBump)
             plan.marksCompacted = flags.bool("mark-compacted")
             plan.walDirectory = flags.optionalString("wal-dir")
@@ -169,7 +180,8 @@ extension V3 {
                 "restored snapshot \(path), made at index \(report.backup.applied.index) of member \(report.backup.member), to \(directory)"
             )
             invocation.console.errorLine(
-                "added member \(report.identity.member) [\(urls.joined(separator: " "))] to cluster \(report.identity.cluster)")
+                "added member \(report.identity.member) [\(urls.joined(separator: " "))] to cluster \(report.identity.cluster)"
+            )
         }
     }
 }

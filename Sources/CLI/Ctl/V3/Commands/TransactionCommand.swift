@@ -2,8 +2,8 @@ import EtcdProto
 import FoundationEssentials
 import GoCompat
 
-/// The `txn` command. Reads the comparisons, the success requests and the failure requests, one per line, with an empty line
-/// after each section.
+/// The `txn` command. Reads the comparisons, the success requests and the failure requests, one per line, with an empty
+/// line after each section.
 extension V3 {
     enum TransactionCommand {
         @Sendable static func run(_ invocation: Invocation) async throws {
@@ -31,7 +31,9 @@ extension V3 {
         static func operation(_ line: [UInt8]) throws(CommandError) -> Etcdserverpb_RequestOp {
             let text = String(decoding: line, as: UTF8.self)
             let words = try InputLine.words(of: line)
-            guard let name = words.first, words.count > 1 else { throw inputError("invalid txn compare request: \(text)") }
+            guard let name = words.first, words.count > 1 else {
+                throw inputError("invalid txn compare request: \(text)")
+            }
             let texts = words.dropFirst().map { String(decoding: $0, as: UTF8.self) }
             guard let command = CommandTable.operations.first(where: { $0.name.utf8.elementsEqual(name) }),
                 let parsed = try? LongFlagParser(flags: command.flags).parse(texts)
@@ -47,8 +49,8 @@ extension V3 {
             return operation
         }
 
-        /// Parses a comparison such as `value("key") = "1"`. Other targets are `version`, `create`, `mod` and `lease`; other
-        /// operators are `<`, `>` and `!=`.
+        /// Parses a comparison such as `value("key") = "1"`. Other targets are `version`, `create`, `mod` and `lease`;
+        /// other operators are `<`, `>` and `!=`.
         static func comparison(_ line: [UInt8]) throws(CommandError) -> Etcdserverpb_Compare {
             let text = String(decoding: line, as: UTF8.self)
             guard let parenthesis = line.firstIndex(of: UInt8(ascii: "(")) else {
@@ -61,7 +63,8 @@ extension V3 {
             /// The error includes the parts parsed so far.
             func malformed() -> CommandError {
                 inputError(
-                    "malformed comparison: \(text); got \(target)(\(GoFormat.quoted(key))) \(sign) \(GoFormat.quoted(value))")
+                    "malformed comparison: \(text); got \(target)(\(GoFormat.quoted(key))) \(sign) \(GoFormat.quoted(value))"
+                )
             }
             var rest = line[(parenthesis + 1)...]
             func quoted() throws(CommandError) -> [UInt8] {
@@ -79,7 +82,9 @@ extension V3 {
             sign = String(decoding: word, as: UTF8.self)
             rest = rest[word.endIndex...].drop(while: InputLine.isWhitespace)
             value = try quoted()
-            let results: [String: Etcdserverpb_Compare.CompareResult] = ["=": .equal, ">": .greater, "<": .less, "!=": .notEqual]
+            let results: [String: Etcdserverpb_Compare.CompareResult] = [
+                "=": .equal, ">": .greater, "<": .less, "!=": .notEqual,
+            ]
             guard let result = results[sign] else { throw malformed() }
             func integerOperand(radix: Int = 10) throws(CommandError) -> Int64 {
                 try Int64(parsing: String(decoding: value, as: UTF8.self), radix: radix) { _ in

@@ -2,16 +2,21 @@ import FoundationEssentials
 import HTTPTransport
 
 extension V3 {
-    /// The second lookup of `get KEY` while `ETCDCTL_API` is unset: in the v2 store, so that `get` also finds what `set` wrote.
+    /// The second lookup of `get KEY` while `ETCDCTL_API` is unset: in the v2 store, so that `get` also finds what
+    /// `set` wrote.
     struct V2Fallback {
         private let key: String
         private let invocation: Invocation
 
-        /// Nil unless the command is a plain `get KEY`. Flags that select keys, revisions or a format mean the v3 store.
+        /// Nil unless the command is a plain `get KEY`. Flags that select keys, revisions or a format mean the v3
+        /// store.
         init?(_ invocation: Invocation) {
-            let selectors = Set(CommandTable.get.flags.compactMap(\.names.first)).subtracting(["consistency", "print-value-only"])
+            let selectors = Set(CommandTable.get.flags.compactMap(\.names.first)).subtracting([
+                "consistency", "print-value-only",
+            ])
             guard !invocation.context.isAPIExplicit, invocation.flags.given.isDisjoint(with: selectors),
-                invocation.options.format == .simple, !invocation.options.isHexadecimal, let key = invocation.arguments.first
+                invocation.options.format == .simple, !invocation.options.isHexadecimal,
+                let key = invocation.arguments.first
             else { return nil }
             self.key = key
             self.invocation = invocation
@@ -21,9 +26,11 @@ extension V3 {
         func printValue(from client: Client, as user: Credentials?) async throws -> Bool {
             var headers: HTTPClientHeaders = ["User-Agent": "etclitectl"]
             if let user {
-                headers.append("Authorization", "Basic " + Data("\(user.name):\(user.password)".utf8).base64EncodedString())
+                headers.append(
+                    "Authorization", "Basic " + Data("\(user.name):\(user.password)".utf8).base64EncodedString())
             }
-            // Without `quorum`, as the v2 command reads, and so that a missing v3 key costs no second round of consensus.
+            // Without `quorum`, as the v2 command reads, and so that a missing v3 key costs no second round of
+            // consensus.
             let request = ClusterRequest.get(key, sorted: false, quorum: false)
             let endpoints = await client.endpointsByLiveness()
             let deadline = ContinuousClock.now + client.callTimeout

@@ -34,7 +34,9 @@ extension V3 {
             let response = try await invocation.connect().call(.authStatus)
             try invocation.printer.print(
                 response,
-                simple: { $0.add("Authentication Status: \(response.enabled)", "AuthRevision: \(response.authRevision)") },
+                simple: {
+                    $0.add("Authentication Status: \(response.enabled)", "AuthRevision: \(response.authRevision)")
+                },
                 fields: { lines in
                     invocation.printer.addFields(response.header, to: &lines)
                     lines.add("\"Enabled\" : \(response.enabled)", "\"AuthRevision\" : \(response.authRevision)")
@@ -117,7 +119,8 @@ extension V3 {
                 $0.role = names[1]
             }
             let response = try await invocation.connect().call(.userGrantRole, request)
-            try invocation.printer.print(done: response, response.header, "Role \(names[1]) is granted to user \(names[0])")
+            try invocation.printer.print(
+                done: response, response.header, "Role \(names[1]) is granted to user \(names[0])")
         }
 
         @Sendable static func revokeRole(_ invocation: Invocation) async throws {
@@ -128,15 +131,17 @@ extension V3 {
                 $0.role = names[1]
             }
             let response = try await invocation.connect().call(.userRevokeRole, request)
-            try invocation.printer.print(done: response, response.header, "Role \(names[1]) is revoked from user \(names[0])")
+            try invocation.printer.print(
+                done: response, response.header, "Role \(names[1]) is revoked from user \(names[0])")
         }
 
         /// Prompts twice without echo or, with `--interactive=false`, reads the first word of stdin.
         private static func newPassword(of name: String, _ invocation: Invocation) throws(CommandError) -> String {
             let console = invocation.console
             guard invocation.flags.bool("interactive") else {
-                return String(decoding: console.readInputLine(), as: UTF8.self).split(whereSeparator: \.isWhitespace).first.map(
-                    String.init) ?? ""
+                return String(decoding: console.readInputLine(), as: UTF8.self).split(whereSeparator: \.isWhitespace)
+                    .first.map(
+                        String.init) ?? ""
             }
             guard let password = console.readPassword("Password of \(name): ") else {
                 throw CommandError(usage: "failed to ask password: EOF")

@@ -11,7 +11,8 @@ extension V3 {
             let request = try rangeRequest(flags, invocation.operands)
             let fallback = V2Fallback(invocation)
             // `set` also tries port 4001, which etcd used before version 2.
-            let client = try await invocation.unauthenticatedClient(moreDefaults: fallback == nil ? [] : ["127.0.0.1:4001"])
+            let client = try await invocation.unauthenticatedClient(
+                moreDefaults: fallback == nil ? [] : ["127.0.0.1:4001"])
             let user = try invocation.credentials()
             let response: Etcdserverpb_RangeResponse
             do {
@@ -62,7 +63,9 @@ extension V3 {
 
         // MARK: Request builders, shared with txn
 
-        static func rangeRequest(_ flags: ParsedFlags, _ operands: [[UInt8]]) throws(CommandError) -> Etcdserverpb_RangeRequest {
+        static func rangeRequest(_ flags: ParsedFlags, _ operands: [[UInt8]]) throws(CommandError)
+            -> Etcdserverpb_RangeRequest
+        {
             guard !operands.isEmpty else {
                 throw CommandError(usage: "get command needs one argument as key and an optional argument as range_end")
             }
@@ -78,8 +81,8 @@ extension V3 {
                 flags, "sort-by",
                 ["": .key, "KEY": .key, "VERSION": .version, "CREATE": .create, "MODIFY": .mod, "VALUE": .value],
                 "bad sort target")
-            // Ascending by key is the default order. Requesting it explicitly would make the server sort all keys before applying
-            // the limit.
+            // Ascending by key is the default order. Requesting it explicitly would make the server sort all keys
+            // before applying the limit.
             request.sortOrder = target == .key && order == .ascend ? .none : order
             request.sortTarget = target
             request.limit = flags.int("limit")
@@ -98,7 +101,8 @@ extension V3 {
         static func isSerializable(_ flags: ParsedFlags) throws(CommandError) -> Bool {
             let text = flags.string("consistency")
             guard ["l", "s"].contains(text) else {
-                throw CommandError(v3: "unknown consistency flag \(GoFormat.quoted(text))", status: CommandError.badFeature)
+                throw CommandError(
+                    v3: "unknown consistency flag \(GoFormat.quoted(text))", status: CommandError.badFeature)
             }
             return text == "s"
         }
@@ -179,7 +183,8 @@ extension FixedWidthInteger where Self: Sendable {
         let result = GoLiteral.integer(text, as: Self.self, radix: radix)
         guard let value = result.number else {
             let reason = result == .outOfRange ? "value out of range" : "invalid syntax"
-            throw failure("strconv.\(Self.isSigned ? "ParseInt" : "ParseUint"): parsing \(GoFormat.quoted(text)): \(reason)")
+            throw failure(
+                "strconv.\(Self.isSigned ? "ParseInt" : "ParseUint"): parsing \(GoFormat.quoted(text)): \(reason)")
         }
         self = value
     }

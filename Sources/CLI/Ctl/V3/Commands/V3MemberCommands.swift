@@ -31,7 +31,9 @@ extension V3 {
                         lines.add("")
                     }
                 },
-                json: { invocation.printer.isHexadecimal ? hexJSON(response, invocation.options.release) : response.goJSON },
+                json: {
+                    invocation.printer.isHexadecimal ? hexJSON(response, invocation.options.release) : response.goJSON
+                },
                 protobuf: { response.protobuf },
                 table: { FramedTable.text(["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"], rows) })
         }
@@ -57,7 +59,8 @@ extension V3 {
             guard let name = invocation.arguments.first else { throw CommandError(usage: "member name not provided") }
             guard invocation.arguments.count == 1 else {
                 let urls = invocation.arguments.filter { $0.lowercased().hasPrefix("http") }
-                throw CommandError(usage: "too many arguments" + urls.map { ", did you mean --peer-urls=\($0)" }.joined())
+                throw CommandError(
+                    usage: "too many arguments" + urls.map { ", did you mean --peer-urls=\($0)" }.joined())
             }
             let urls = try peerURLs(invocation)
             let request = Etcdserverpb_MemberAddRequest.with {

@@ -30,7 +30,8 @@ extension V3 {
                 }
             }
 
-            /// Runs as one of the concurrent watches of interactive mode. The task returns a job that resumes after the last event.
+            /// Runs as one of the concurrent watches of interactive mode. The task returns a job that resumes after the
+            /// last event.
             func runInBackground(_ invocation: Invocation, requestsProgress: Bool = false) -> Task<WatchJob, Never> {
                 Task {
                     var job = self
@@ -45,7 +46,9 @@ extension V3 {
                 }
             }
 
-            private static func start(_ program: [String], _ event: Mvccpb_Event, revision: Int64, _ invocation: Invocation)
+            private static func start(
+                _ program: [String], _ event: Mvccpb_Event, revision: Int64, _ invocation: Invocation
+            )
                 async throws
             {
                 let pair = event.kv
@@ -65,10 +68,12 @@ extension V3 {
             let key = environment["ETCDCTL_WATCH_KEY"] ?? ""
             let end = environment["ETCDCTL_WATCH_RANGE_END"] ?? ""
             guard !key.isEmpty || end.isEmpty else {
-                throw CommandError(usage: "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=\(GoFormat.quoted(end))")
+                throw CommandError(
+                    usage: "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=\(GoFormat.quoted(end))")
             }
             if invocation.flags.bool("interactive") { return try await runInteractively(invocation) }
-            var job = try makeJob(invocation.words, invocation.operands, environment, client: await invocation.connect())
+            var job = try makeJob(
+                invocation.words, invocation.operands, environment, client: await invocation.connect())
             try await job.run(invocation)
             throw CommandError(v3: "watch is canceled by the server", status: CommandError.interrupted)
         }
@@ -133,7 +138,8 @@ extension V3 {
                         throw CommandError(usage: error.text)
                     }
                 case "progress":
-                    // Each watch restarts with the request on the same stream, so that the notification follows all earlier events.
+                    // Each watch restarts with the request on the same stream, so that the notification follows all
+                    // earlier events.
                     for (index, task) in running.enumerated() {
                         task.cancel()
                         running[index] = await task.value.runInBackground(invocation, requestsProgress: true)

@@ -24,7 +24,8 @@ extension V3 {
     }
 }
 
-/// The bordered table that etcdctl prints with `-w table`. Cells are right-aligned; headers are centred and in upper case.
+/// The bordered table that etcdctl prints with `-w table`. Cells are right-aligned; headers are centred and in upper
+/// case.
 enum FramedTable {
     /// A wider cell is wrapped at spaces.
     private static let maxCellWidth = 30
@@ -39,7 +40,9 @@ enum FramedTable {
         func row(_ row: [[String]], _ pad: (String, Int) -> String) -> String {
             (0..<(row.map(\.count).max() ?? 0)).map { line in
                 "|"
-                    + row.enumerated().map { column, lines in " \(pad(line < lines.count ? lines[line] : "", widths[column])) |" }
+                    + row.enumerated().map { column, lines in
+                        " \(pad(line < lines.count ? lines[line] : "", widths[column])) |"
+                    }
                     .joined() + "\n"
             }.joined()
         }

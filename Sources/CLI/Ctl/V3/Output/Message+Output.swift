@@ -6,8 +6,9 @@ extension SwiftProtobuf.Message {
     /// The `-w protobuf` output. Encoding fails only above 2 GiB, which is more than the client accepts in a response.
     var protobuf: [UInt8] { (try? serializedBytes()) ?? [] }
 
-    /// The `-w json` output. As in etcdctl, this is Go's encoding of the generated structs. It differs from protobuf's JSON with
-    /// these options only in the escapes within strings, and in oneofs, which only a transaction's response has.
+    /// The `-w json` output. As in etcdctl, this is Go's encoding of the generated structs. It differs from protobuf's
+    /// JSON with these options only in the escapes within strings, and in oneofs, which only a transaction's response
+    /// has.
     var goJSON: String {
         var options = JSONEncodingOptions()
         options.preserveProtoFieldNames = true

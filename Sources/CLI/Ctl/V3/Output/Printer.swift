@@ -17,9 +17,11 @@ extension V3 {
 
         typealias Writer = (inout Lines) -> Void
 
-        /// Takes one renderer per output format. Nil means that the response does not support the format, as in etcdctl.
+        /// Takes one renderer per output format. Nil means that the response does not support the format, as in
+        /// etcdctl.
         func print(
-            simple: Writer, fields: Writer?, json: () -> String, protobuf: (() -> [UInt8])? = nil, table: (() -> String)? = nil
+            simple: Writer, fields: Writer?, json: () -> String, protobuf: (() -> [UInt8])? = nil,
+            table: (() -> String)? = nil
         ) throws(CommandError) {
             switch format {
             case .simple: return console.write(Lines(simple).bytes)
@@ -37,7 +39,9 @@ extension V3 {
         }
 
         /// Prints a response that has only a header, with `line` as its simple format.
-        func print(done message: some Message, _ header: Etcdserverpb_ResponseHeader, _ line: String) throws(CommandError) {
+        func print(done message: some Message, _ header: Etcdserverpb_ResponseHeader, _ line: String)
+            throws(CommandError)
+        {
             try print(message, simple: { $0.add(line) }, fields: { addFields(header, to: &$0) })
         }
 
@@ -45,7 +49,9 @@ extension V3 {
         func text(ofID id: UInt64) -> String { isHexadecimal ? GoFormat.hex(id) : "\(id)" }
 
         /// The ID of a lease in the `fields` format.
-        func text(ofLease id: Int64) -> String { isHexadecimal ? GoFormat.hex(UInt64(bitPattern: id), width: 16) : "\(id)" }
+        func text(ofLease id: Int64) -> String {
+            isHexadecimal ? GoFormat.hex(UInt64(bitPattern: id), width: 16) : "\(id)"
+        }
 
         func addFields(_ header: Etcdserverpb_ResponseHeader, to lines: inout Lines) {
             lines.add(

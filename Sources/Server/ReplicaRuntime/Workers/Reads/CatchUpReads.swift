@@ -7,8 +7,8 @@ import StorageFiles
 import Synchronization
 import Workers
 
-/// The apply thread's part of reading past events and the keys of large leases. It answers what is in the write buffers, and
-/// detaches the rest for the pool of scans.
+/// The apply thread's part of reading past events and the keys of large leases. It answers what is in the write
+/// buffers, and detaches the rest for the pool of scans.
 ///
 /// A query is detached only when the pool is about to run it, because it then holds the events of its unflushed end.
 ///
@@ -57,8 +57,8 @@ final class CatchUpReads: DetachedReads, @unchecked Sendable {
         return nil
     }
 
-    /// Detaches the scans for which there is room now. The results of all applied entries have been posted, so the event loop
-    /// never gets a result that is ahead of it.
+    /// Detaches the scans for which there is room now. The results of all applied entries have been posted, so the
+    /// event loop never gets a result that is ahead of it.
     func endStep(_ machine: StateMachine) throws(StorageError) {
         if !waitingLeases.isEmpty, !isListingLease.exchange(true, ordering: .sequentiallyConsistent) {
             waitingScans.append(waitingLeases.removeFirst())
@@ -119,7 +119,9 @@ final class CatchUpReads: DetachedReads, @unchecked Sendable {
     )? {
         let stored = machine.storedRevision
         let current = machine.revisions.current
-        guard query.cursor == nil, stored < current, current - query.from < Self.shortCatchUpRevisions else { return nil }
+        guard query.cursor == nil, stored < current, current - query.from < Self.shortCatchUpRevisions else {
+            return nil
+        }
         var rest = query
         rest.from = stored + 1
         guard case .changes(_, let events, let next, nil) = try readRevisions(rest, machine) else { return nil }

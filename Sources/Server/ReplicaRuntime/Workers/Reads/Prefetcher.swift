@@ -4,11 +4,11 @@ import StorageFiles
 import Synchronization
 import V2Store
 
-/// Loads the pages that an entry will need while the log thread syncs it, so that the apply thread and the flush thread do not
-/// wait for the disk one page at a time. It is only a hint, and may be skipped.
+/// Loads the pages that an entry will need while the log thread syncs it, so that the apply thread and the flush thread
+/// do not wait for the disk one page at a time. It is only a hint, and may be skipped.
 ///
-/// It costs a fifth of a put's CPU time, and is therefore active only while its own loads go to the disk. Otherwise it loads a
-/// sample, to notice when they do again.
+/// It costs a fifth of a put's CPU time, and is therefore active only while its own loads go to the disk. Otherwise it
+/// loads a sample, to notice when they do again.
 final class Prefetcher: Sendable {
     private let pool: ReadPool
     /// The number of loads since the last one that went to the disk, including the skipped ones.
@@ -45,11 +45,13 @@ final class Prefetcher: Sendable {
     }
 
     private func makeJob(
-        load: @escaping @Sendable (RevisionReader) throws(StorageError) -> Void, then proceed: @escaping @Sendable () -> Void = {}
+        load: @escaping @Sendable (RevisionReader) throws(StorageError) -> Void,
+        then proceed: @escaping @Sendable () -> Void = {}
     ) -> ReadPool.Job {
         ReadPool.Job { [self] file in
             let before = ThreadUsage().blocksRead
-            // The thread that needs a page gets the same error, and knows what it means. Ending the transaction repeats it.
+            // The thread that needs a page gets the same error, and knows what it means. Ending the transaction repeats
+            // it.
             do { try load(file) } catch { try? file.endRead() }
             proceed()
             if ThreadUsage().blocksRead > before { sinceMiss.store(0, ordering: .relaxed) }

@@ -10,9 +10,10 @@ import Workers
 
 /// A queue of reads of `tree.db`, and the threads that run them, each on its own read-only connection.
 ///
-/// While pages are in the kernel's cache, one thread runs a whole batch and posts its results together. After a slow read, each
-/// read gets a thread of its own, so that the disk has many requests in flight. One thread is resident, so that reads
-/// never depend on a free descriptor or thread. The others start on demand, and end with their connections when idle.
+/// While pages are in the kernel's cache, one thread runs a whole batch and posts its results together. After a slow
+/// read, each read gets a thread of its own, so that the disk has many requests in flight. One thread is resident, so
+/// that reads never depend on a free descriptor or thread. The others start on demand, and end with their connections
+/// when idle.
 final class ReadPool: Sendable {
     /// A read, and its result if it has one.
     struct Job: Sendable {
@@ -38,7 +39,8 @@ final class ReadPool: Sendable {
         var threads = 0
         /// The threads that were woken, and are not running yet.
         var waking = 0
-        /// The threads that are opening their connections. No job relies on them, because that blocks on a frozen file system.
+        /// The threads that are opening their connections. No job relies on them, because that blocks on a frozen file
+        /// system.
         var starting = 0
         /// How many more jobs must be fast before the pool stops waking a thread for each.
         var fastJobsNeeded = ReadPool.fastJobsAfterSlow
@@ -107,7 +109,8 @@ final class ReadPool: Sendable {
         return state.withLockedValue { $0.turns.append(job, from: client) }
     }
 
-    /// Frees a job that has not started, because the memory budget no longer counts the request of a client that has left.
+    /// Frees a job that has not started, because the memory budget no longer counts the request of a client that has
+    /// left.
     func withdraw(_ ticket: UInt64) { _ = state.withLockedValue { $0.turns.remove(ticket) } }
 
     /// Blocks until all connections are closed. Queued jobs wait for `resume`.
@@ -116,7 +119,7 @@ final class ReadPool: Sendable {
             defer {
                 state.idle = []
                 state.source = nil
-             }
+            }
             state.waking += state.idle.count
             return state.idle
         }
@@ -133,7 +136,7 @@ final class ReadPool: Sendable {
             $0.source = source
             $0.threads = 1
             $0.starting = 1
-         }
+        }
         WorkerThread(name: name) { [self] in run(file, isResident: true) }.detach()
         wakeThreads()
     }
@@ -146,7 +149,8 @@ final class ReadPool: Sendable {
         let now = WallClock.monotonic
         let (signals, started, source) = state.withLockedValue { state -> ([Inbox<Void>], Int, Source?) in
             let share = state.fastJobsNeeded > 0 ? 1 : Self.jobsPerThread
-            let isQuick = !hasLowPriority && state.fastJobsNeeded == 0 && now - state.lastJobStart < Self.blockedNanoseconds
+            let isQuick =
+                !hasLowPriority && state.fastJobsNeeded == 0 && now - state.lastJobStart < Self.blockedNanoseconds
             let available = state.waking + (isQuick ? state.running : 0)
             let wanted = state.source == nil ? 0 : max(0, (state.count + share - 1) / share - available)
             let signals = (0..<min(wanted, state.idle.count)).compactMap { _ in state.idle.popLast() }
@@ -158,7 +162,9 @@ final class ReadPool: Sendable {
         }
         for signal in signals { signal.wake() }
         guard let source else { return }
-        for _ in 0..<started where !environment.startThread(name, { [self] in openAndRun(source) }) { handleFailedStart() }
+        for _ in 0..<started where !environment.startThread(name, { [self] in openAndRun(source) }) {
+            handleFailedStart()
+        }
     }
 
     /// Leaves the queued jobs to the other threads. No thread becomes idle while jobs are queued.
@@ -191,7 +197,9 @@ final class ReadPool: Sendable {
         state.withLockedValue { $0.starting -= 1 }
         let signal = Inbox<Void>()
         do {
-            repeat { try runJobs(file) } while waitForJobs(signal, milliseconds: isResident ? nil : Self.idleMilliseconds)
+            repeat {
+                try runJobs(file)
+            } while waitForJobs(signal, milliseconds: isResident ? nil : Self.idleMilliseconds)
         } catch {
             environment.fail(error)
         }
@@ -215,7 +223,9 @@ final class ReadPool: Sendable {
             let nanoseconds = WallClock.monotonic - start
             let isSlow = nanoseconds > Self.slowNanoseconds
             let needsThreads = isSlow && (hasLowPriority || hasWaitedForDisk(since: &usage, nanoseconds))
-            state.withLockedValue { $0.fastJobsNeeded = needsThreads ? Self.fastJobsAfterSlow : max(0, $0.fastJobsNeeded - 1) }
+            state.withLockedValue {
+                $0.fastJobsNeeded = needsThreads ? Self.fastJobsAfterSlow : max(0, $0.fastJobsNeeded - 1)
+            }
             if needsThreads { wakeThreads() }
             if needsThreads || results.bytes > ApplyOutbox.largeResultBytes || results.count == Self.jobsPerThread {
                 try file.endRead()
@@ -230,7 +240,8 @@ final class ReadPool: Sendable {
     /// More threads do not help a job that was slow because it waited for a core or a lock.
     private func hasWaitedForDisk(since usage: inout ThreadUsage, _ nanoseconds: Int64) -> Bool {
         let before = exchange(&usage, with: ThreadUsage())
-        return usage.blocksRead > before.blocksRead || usage.sleeps > before.sleeps && nanoseconds >= Self.blockedNanoseconds
+        return usage.blocksRead > before.blocksRead
+            || usage.sleeps > before.sleeps && nanoseconds >= Self.blockedNanoseconds
     }
 
     /// Returns false if the thread must end.
@@ -255,7 +266,8 @@ final class ReadPool: Sendable {
     }
 }
 
-/// The kernel's counters of the calling thread (getrusage(2)). Unlike a clock, they tell a wait for the disk from a wait for a core.
+/// The kernel's counters of the calling thread (getrusage(2)). Unlike a clock, they tell a wait for the disk from a
+/// wait for a core.
 struct ThreadUsage {
     /// In units of 512 bytes.
     let blocksRead: Int

@@ -37,7 +37,8 @@ final class ReadPools: Sendable {
         for compare in txn.compares {
             if case .value(let value) = compare.subject, value.count > maxPointBytes { return false }
         }
-        return txn.compares.allSatisfy { isShortKey($0.range) } && txn.success.allSatisfy(isGet) && txn.failure.allSatisfy(isGet)
+        return txn.compares.allSatisfy { isShortKey($0.range) } && txn.success.allSatisfy(isGet)
+            && txn.failure.allSatisfy(isGet)
     }
 
     private static let maxPointBytes = 1024
@@ -58,8 +59,8 @@ final class ReadPools: Sendable {
 
     // MARK: For the apply thread
 
-    /// Closes all connections. A read is valid in any later state, so it may run after `resume` even if a snapshot has replaced
-    /// the file.
+    /// Closes all connections. A read is valid in any later state, so it may run after `resume` even if a snapshot has
+    /// replaced the file.
     func suspend() {
         for pool in [points, scans] { pool.suspend() }
         counts.withLockedValue { $0 = BucketCounts() }

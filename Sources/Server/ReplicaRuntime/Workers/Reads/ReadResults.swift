@@ -38,7 +38,9 @@ struct ReadResults {
             messageBytes += message.resultBytes
             messages.append(message)
         case .page(let number, let result, let queue):
-            if case .done(let page, _) = result { pageBytes += page.bytes + min(page.cursorBytes, RangeLimit.page.bytes) }
+            if case .done(let page, _) = result {
+                pageBytes += page.bytes + min(page.cursorBytes, RangeLimit.page.bytes)
+            }
             let index = pages.firstIndex { $0.queue === queue } ?? pages.count
             if index == pages.count { pages.append(Pages(queue: queue)) }
             pages[index].batch.replies.append(.page(number: number, result))
