@@ -120,6 +120,12 @@ func (d badDay) measure() figures {
 func (d badDay) startClients(hosts []*host) {
 	endpoints := map[string]string{"first": hosts[0].address, "second": hosts[1].address, "service": startService(hosts),
 		"all": hosts[0].address + "," + hosts[1].address + "," + hosts[2].address}
+	if d.users == commands || d.users == commandsWithPasswords {
+		// etcdctl would begin its watch and its lock on a random member, and so escape the fault in two runs of three.
+		for _, h := range hosts[1:] {
+			defer h.filter("tcp dport " + clientPort + " reject with tcp reset")()
+		}
+	}
 	for _, c := range d.clients() {
 		words := strings.Fields(fmt.Sprintln(c.program, c.name, endpoints[c.endpoints],
 			c.interval.Seconds(), requestDeadline.Seconds(), leaseTTL.Seconds()))
