@@ -4,7 +4,7 @@ import HTTPTransport
 /// The outcome of a call. See github.com/grpc/grpc/blob/master/doc/statuscodes.md.
 package struct GRPCStatus: Error, Sendable {
     /// The codes that the transport itself uses. A responder may use any.
-    enum Code: Int {
+    package enum Code: Int {
         case ok = 0
         case invalidArgument = 3
         case deadlineExceeded = 4
@@ -27,7 +27,7 @@ package struct GRPCStatus: Error, Sendable {
         self.message = message
     }
 
-    init(_ code: Code, _ message: String) { self.init(code: code.rawValue, message: message) }
+    package init(_ code: Code, _ message: String) { self.init(code: code.rawValue, message: message) }
 
     var trailers: HTTPFieldList {
         guard !message.isEmpty else { return [("grpc-status", String(code))] }

@@ -707,6 +707,7 @@ extension ServerLifecycle {
 /// Ends each gRPC call on a proxy with UNIMPLEMENTED, which clients do not retry.
 private final class V2OnlyResponder: GRPCResponder {
     func begin(_ call: GRPCCall) {
-        call.finish(12, "this proxy supports only the v2 API; connect to a member, or through `etclite gateway`")
+        let advice = "this proxy supports only the v2 API; connect to a member, or through `etclite gateway`"
+        call.finish(GRPCStatus(.unimplemented, advice))
     }
 }
