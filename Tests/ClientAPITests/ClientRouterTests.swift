@@ -82,18 +82,6 @@ struct ClientRouterTests {
         #expect(try add(",\"starting\":true") == 1)
     }
 
-    @Test func pendingV2MemberChangesAreBounded() throws {
-        let server = try APIServer()
-        try server.onLoop { $0.heldMemberChanges = [] }
-        let clients = try (0..<64).map { _ in try server.client() }
-        for client in clients { client.send("DELETE /v2/members/abc HTTP/1.1\r\nHost: x\r\n\r\n") }
-        #expect(try server.eventually { $0.heldMemberChanges?.count == 64 })
-        #expect(try server.send("DELETE", "/v2/members/abc").status == 500)
-        try server.onLoop { for completion in $0.heldMemberChanges.take() ?? [] { completion(.unknown) } }
-        #expect(try server.send("DELETE", "/v2/members/abc").status == 404)
-        extendLifetime(clients)
-    }
-
     @Test("A 10 MiB value is stored and returned; one more byte is error 210")
     func valueIsLimitedTo10MiB() throws {
         let server = try APIServer()

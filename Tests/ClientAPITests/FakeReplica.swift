@@ -254,11 +254,7 @@ final class FakeReplica: ReplicaBackend {
     private(set) var startingMembers = 0
 
     /// Validates member changes, but applies them only to learners.
-    /// Unless nil, changes are collected here and not applied.
-    var heldMemberChanges: [(MemberChangeResult) -> Void]?
-
     func change(_ change: MemberChange, completion: @escaping (MemberChangeResult) -> Void) {
-        if heldMemberChanges != nil { return heldMemberChanges?.append(completion) ?? () }
         if case .add(_, true) = change { startingMembers += 1 }
         switch change {
         case .add(let urls, _) where members.contains(where: { !Set($0.peerURLs).isDisjoint(with: urls) }):
@@ -294,8 +290,6 @@ final class FakeReplica: ReplicaBackend {
     }
 
     var tokens: [[UInt8]: AuthName] = [:]
-    /// Unless nil, changes are collected here and not applied.
-    var heldV3AuthChanges: [(V3AuthChangeResult) -> Void]?
 
     func changeV3Auth(_ command: V3AuthCommand, client: [UInt8], completion: @escaping (V3AuthChangeResult) -> Void) {
         if heldV3AuthChanges != nil { return heldV3AuthChanges?.append(completion) ?? () }

@@ -1,3 +1,4 @@
+import HTTPTransport
 import NIOCore
 import TestSupport
 import Testing
@@ -32,6 +33,24 @@ struct FlowTests {
         }
         let streams = try client.frames().filter { $0.type == 0 }.map(\.stream)
         #expect(streams.count > 30 && streams.prefix(2).contains(3))
+    }
+
+    @Test func largeResponseIsNotStarvedBySmallOnesThatFillEachWrite() throws {
+        let settings = HTTP2Session.Settings(streamWindow: 1 << 20, connectionWindow: 1 << 20, maxHeaderListBytes: 4096)
+        let session = HTTP2Session(.server, settings)
+        session.receive(ByteBuffer(bytes: TestClient.frame(4, 0, 0, [])))
+        _ = session.takeOutput(into: ByteBuffer(), maxBytes: 1000)
+        func respond(on stream: UInt32, bytes: Int) -> SendQueue {
+            session.receive(ByteBuffer(bytes: TestClient.frame(1, 5, stream, TestClient.headerBlock("/t/Hold"))))
+            let queue = SendQueue()
+            queue.append(OutputPiece(ByteBuffer(repeating: 1, count: bytes)))
+            session.send(queue, on: StreamID(stream))
+            _ = session.takeOutput(into: ByteBuffer(), maxBytes: 100)
+            return queue
+        }
+        let large = respond(on: 1, bytes: 300)
+        for index in 1...20 { _ = respond(on: UInt32(2 * index + 1), bytes: 100) }
+        #expect(large.unsentBytes == 0)
     }
 
     @Test("SETTINGS adjusts the windows of open streams, even below zero")

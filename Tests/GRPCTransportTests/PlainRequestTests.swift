@@ -87,6 +87,28 @@ struct PlainRequestTests {
         #expect(http.requestCount == 0 && client.server.budget.usedBytes == 0)
     }
 
+    @Test func emptyResponseIsChargedUntilTheWindowLetsItEnd() throws {
+        let client = try TestClient(initialSettings: [0, 4, 0, 0, 0, 0], http: http)
+        try client.send(1, 5, 1, Self.head("HEAD", "/a"))
+        #expect(try client.frames().map(\.type) == [1] && client.server.budget.usedBytes > 0)
+        try client.send(8, 0, 1, [0, 0, 0, 1])
+        #expect(try client.frames() == [TestFrame(type: 0, flags: 1, stream: 1, payload: [])])
+        #expect(client.server.budget.usedBytes == 0)
+    }
+
+    @Test func limitOfListenerOnHeaderFieldsApplies() throws {
+        let client = try TestClient(http: http)
+        try client.send(1, 5, 1, Self.head("GET", "/a", Array(repeating: ("x", "y"), count: 257)))
+        #expect(try client.frames().map(\.type) == [3] && http.requestCount == 0)
+    }
+
+    @Test func incompleteHeaderFieldIsCharged() throws {
+        let client = try TestClient(http: http)
+        // A literal name of 16,511 bytes, of which 16,000 arrive.
+        try client.send(1, 0, 1, [0, 0x7f, 0x80, 0x80, 0x01] + [UInt8](repeating: 0x61, count: 16_000))
+        #expect(client.server.budget.usedBytes >= 16_000)
+    }
+
     @Test func streamIsNotChunkedAndResetClosesIt() throws {
         let client = try TestClient(http: http)
         try client.send(1, 5, 1, Self.head("GET", "/hold"))

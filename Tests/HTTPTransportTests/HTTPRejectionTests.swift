@@ -21,6 +21,7 @@ struct HTTPRejectionTests {
             "\u{0}\u{1}\u{2}\r\n\r\n",
             "GET\r\n\r\n",
             "GET /a\r\n\r\n",
+            "GET foo HTTP/1.1\r\nHost: x\r\n\r\n",
             "GET /a HTTP/1.1 \r\nHost: x\r\n\r\n",
             "GET /a b HTTP/1.1\r\nHost: x\r\n\r\n",
             "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",

@@ -84,6 +84,20 @@ struct RequestTests {
         #expect(try roundTrip(head + "0\r\n\r\n").hasSuffix("complete 0"))
     }
 
+    @Test func longTrailersAreRejectedBeforeTheyEnd() throws {
+        let head = "PUT /a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n"
+        let trailer = "T: " + String(repeating: "u", count: 1000) + "\r\n"
+        #expect(try roundTrip(head + String(repeating: trailer, count: 10)).hasPrefix("HTTP/1.1 400"))
+    }
+
+    @Test(arguments: [
+        "CONNECT x:1 HTTP/1.1\r\nHost: x\r\nContent-Length: 28\r\n\r\n",
+        "PUT /a HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: x\r\nTransfer-Encoding: chunked\t\r\n\r\n",
+    ])
+    func bodyThatTheDecoderWouldSkipIsNotServedAsRequest(head: String) throws {
+        #expect(try roundTrip(head + "GET /a HTTP/1.1\r\nHost: x\r\n\r\n").hasPrefix("HTTP/1.1 400"))
+    }
+
     @Test("100 Continue is sent only when a body is awaited")
     func continueIsSentOnlyWhenBodyIsAwaited() throws {
         let client = try server.client()

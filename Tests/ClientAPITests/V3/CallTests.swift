@@ -62,6 +62,21 @@ struct CallTests {
         return request.encoded
     }
 
+    @Test func watchRequestThatRepeatsItsFieldManyTimesIsRejected() throws {
+        let responseStream = CollectingResponseStream()
+        let call = try open("/etcdserverpb.Watch/Watch", responseStream)
+        var message = ByteBuffer()
+        for _ in 0..<100 { message.writeImmutableBuffer(watch("a") { $0.filters = [.noput] }) }
+        call.receive(message)
+        #expect(responseStream.end == .some(.malformed))
+    }
+
+    @Test func operationThatRepeatsItsNestedTransactionIsRejected() {
+        // One `success` operation with two empty `request_txn`.
+        let message = ByteBuffer(bytes: [0x12, 4, 0x22, 0, 0x22, 0])
+        #expect(throws: V3Error.malformed) { try TxnRequest(message, settings: V3Settings()) }
+    }
+
     @Test("A watch reports its creation and then all events, with each revision complete")
     func watchReportsCreationThenEventsInOrder() throws {
         let responseStream = CollectingResponseStream()

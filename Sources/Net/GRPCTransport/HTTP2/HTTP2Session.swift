@@ -25,7 +25,7 @@ struct HTTP2ErrorCode: Equatable {
 /// runs inside the library, or can re-enter it. The session may thus be ahead of its owner: an operation on a stream
 /// that has closed meanwhile does nothing. Confined to one thread.
 ///
-/// See nghttp2.org/documentation/programmers-guide.html.
+/// See https://nghttp2.org/documentation/programmers-guide.html.
 final class HTTP2Session {
     /// A server opens the window of a stream with `openWindow`. A client opens it as the data arrives.
     enum Role { case client, server }
@@ -63,13 +63,14 @@ final class HTTP2Session {
     }
 
     let events = WorkQueue<Event>()
-    /// The block that is being decoded.
-    private(set) var partialBlock = HeaderBlock()
 
     private let session: OpaquePointer
     private let role: Role
     private let maxHeaderListBytes: Int
     private var hasFailed = false
+    /// The block that is being decoded, and the length of the frames that have begun to carry it.
+    private var partialBlock = HeaderBlock()
+    private var partialFrameBytes = 0
     /// The argument of the running `receive`, and the result of the running `takeOutput`.
     private var input = ByteBuffer()
     private var output = ByteBuffer()
@@ -106,6 +107,9 @@ final class HTTP2Session {
 
     /// The frames other than DATA that wait for `takeOutput`.
     var queuedFrameCount: Int { nghttp2_session_get_outbound_queue_size(session) }
+
+    /// The approximate memory of a header block that has not ended. The library buffers an incomplete field.
+    var partialBlockBytes: Int { max(partialBlock.bytes, partialFrameBytes) }
 
     /// Whether the connection is to be closed: after an error, or after a GOAWAY and the last stream.
     var hasEnded: Bool { hasFailed || nghttp2_session_want_read(session) == 0 && !hasOutput }
@@ -166,9 +170,12 @@ final class HTTP2Session {
             sendHeaders(fields, on: stream, endsStream: true)
         default:
             queues[stream] = queue
-            submitDataFrame(on: stream)
+            nextRound.append(stream)
         }
     }
+
+    /// Whether a DATA frame of the stream is still to be sent. Even an empty one waits for an open window.
+    func isSendingData(on stream: StreamID) -> Bool { queues[stream] != nil }
 
     /// Ends the stream at once. Its unsent frames are dropped.
     func reset(_ stream: StreamID, _ code: HTTP2ErrorCode) {
@@ -250,12 +257,21 @@ final class HTTP2Session {
         events.append(.data(stream, slice ?? ByteBuffer(bytes: bytes)))
     }
 
+    private func handleBeginning(of header: nghttp2_frame_hd) {
+        switch nghttp2_frame_type(UInt32(header.type)) {
+        case NGHTTP2_HEADERS: partialFrameBytes = header.length
+        case NGHTTP2_CONTINUATION: partialFrameBytes += header.length
+        default: partialFrameBytes = 0
+        }
+    }
+
     private func handleReceived(_ frame: UnsafePointer<nghttp2_frame>) {
         let header = frame.pointee.hd
         let endsStream = header.flags & Self.flag(NGHTTP2_FLAG_END_STREAM) != 0
         let isAcknowledgement = header.flags & Self.flag(NGHTTP2_FLAG_ACK) != 0
         switch nghttp2_frame_type(UInt32(header.type)) {
         case NGHTTP2_HEADERS:
+            partialFrameBytes = 0
             partialBlock.endsStream = endsStream
             events.append(.headers(header.stream_id, exchange(&partialBlock, with: HeaderBlock())))
         case NGHTTP2_DATA where endsStream: events.append(.endOfData(header.stream_id))
@@ -341,6 +357,10 @@ extension HTTP2Session {
         var created: OpaquePointer?
         nghttp2_session_callbacks_new(&created)
         let callbacks = allocated(created)
+        nghttp2_session_callbacks_set_on_begin_frame_callback(callbacks) { _, header, context in
+            if let header { HTTP2Session.from(context).handleBeginning(of: header.pointee) }
+            return 0
+        }
         nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks) { _, _, context in
             // The library abandons the block of a stream that is reset meanwhile.
             HTTP2Session.from(context).partialBlock = HeaderBlock()

@@ -17,7 +17,7 @@ extension GRPCResponder {
 ///
 /// Callbacks set in `GRPCResponder.begin` miss no event. After `finish` or `onEnd` only `onSent` fires, and sent
 /// messages are discarded. Confined to the connection's event loop. See
-/// github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
+/// https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
 package final class GRPCCall: HTTP2StreamHandler {
     private enum Input {
         case open

@@ -1,7 +1,7 @@
 import GoCompat
 import HTTPTransport
 
-/// The outcome of a call. See github.com/grpc/grpc/blob/master/doc/statuscodes.md.
+/// The outcome of a call. See https://github.com/grpc/grpc/blob/master/doc/statuscodes.md.
 package struct GRPCStatus: Error, Sendable {
     /// The codes that the transport itself uses. A responder may use any.
     package enum Code: Int {

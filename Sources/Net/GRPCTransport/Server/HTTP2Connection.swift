@@ -67,6 +67,8 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
     private static let maxQueuedFrames = 256
     /// The approximate memory of such a frame.
     private static let queuedFrameBytes = 256
+    /// The input that is decoded before its streams are admitted. HPACK can expand it 2,000 times.
+    private static let maxSliceBytes = 4 << 10
 
     init(server: GRPCServer, socket: AcceptedSocket, channel: any Channel) {
         self.server = server
@@ -108,13 +110,17 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         if isClosing { return }
-        let bytes = unwrapInboundIn(data)
+        var bytes = unwrapInboundIn(data)
         lastInput = server.loop.now
         pings.recordInput()
         if isWritable { account.recordTransfer(bytes.readableBytes) }
         nextFlush = .afterRead
-        session.receive(bytes)
-        handleEvents()
+        while !isClosing, let slice = bytes.readSlice(length: min(bytes.readableBytes, Self.maxSliceBytes)),
+            slice.readableBytes > 0
+        {
+            session.receive(slice)
+            handleEvents()
+        }
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
@@ -373,7 +379,7 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
 
     /// Charges a partial header block, and the frames that the socket has not accepted.
     private func updateMemoryCharge() {
-        let sessionBytes = session.partialBlock.bytes + session.queuedFrameCount * Self.queuedFrameBytes
+        let sessionBytes = session.partialBlockBytes + session.queuedFrameCount * Self.queuedFrameBytes
         // Any client needs a frame in each direction.
         if !account.charge(.input, sessionBytes + blockedBytes), sessionBytes > 32 << 10 { evict() }
     }

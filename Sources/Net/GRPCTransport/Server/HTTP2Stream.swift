@@ -50,6 +50,8 @@ final class HTTP2Stream {
     /// Whether more of the response may be sent.
     var isOpen: Bool { state == .open }
     var unsentBytes: Int { queue.unsentBytes }
+    /// Whether nothing waits for flow control, not even the empty frame that ends a response.
+    var hasSentAll: Bool { queue.unsentBytes == 0 && !connection.session.isSendingData(on: id) }
 
     func sendHeaders(_ fields: HTTPFieldList) {
         guard isOpen else { return }
@@ -84,7 +86,7 @@ final class HTTP2Stream {
         queue.ending = ending
         connection.session.send(queue, on: id)
         connection.handleResponse()
-        if queue.unsentBytes == 0 { close(isComplete: true) }
+        if hasSentAll { close(isComplete: true) }
     }
 
     /// Ends the stream at once, and discards the queued bytes.
@@ -103,7 +105,7 @@ final class HTTP2Stream {
 
     func handleSent(bytes: Int) {
         account.recordTransfer(bytes)
-        if state == .finishing, queue.unsentBytes == 0 { return close(isComplete: true) }
+        if state == .finishing, hasSentAll { return close(isComplete: true) }
         account.charge(.output, queue.allocatedBytes)
         handler?.handleSent(bytes: bytes)
     }

@@ -1,7 +1,7 @@
 import NIOCore
 
 /// The rules for PING frames on a server's connection. See
-/// github.com/grpc/proposal/blob/master/A8-client-side-keepalive.md.
+/// https://github.com/grpc/proposal/blob/master/A8-client-side-keepalive.md.
 struct PingTracker {
     enum Action { case none, sendPing, close }
 

@@ -53,7 +53,8 @@ final class PlainStream: HTTP2StreamHandler, HTTPCarrier {
     /// Nil unless the request could also have come over HTTP/1.1, which the responders rely on.
     private func makeRequest(_ head: StreamHead) -> HTTPRequest? {
         guard head.method.utf8.allSatisfy(Token.contains), head.path == "*" || head.path.hasPrefix("/"),
-            !head.path.utf8.contains(where: Token.isBlank)
+            !head.path.utf8.contains(where: Token.isBlank), head.fields.count <= listener.limits.maxHeadFields,
+            head.bytes <= listener.limits.maxHeadBytes
         else { return nil }
         var fields = head.fields.filter { $0.name != "host" }
         let hosts = [head.authority].compactMap { $0 } + head.fields.filter { $0.name == "host" }.map(\.value)
@@ -171,7 +172,7 @@ final class PlainStream: HTTP2StreamHandler, HTTPCarrier {
     func abort() { stream.reset(.cancel) }
 
     func tick() {
-        let hasUnsent = stream.unsentBytes > 0
+        let hasUnsent = !stream.hasSentAll
         if account.blocksOthers(isWaitingForClient: hasUnsent || exchange?.wantsBody == true) { return evict() }
         stalledSeconds = hasUnsent ? stalledSeconds + 1 : 0
         if stalledSeconds > listener.limits.writeTimeoutSeconds || exchange?.isBodyOverdue == true { abort() }

@@ -22,7 +22,7 @@ final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCa
         case closed
     }
 
-    /// What follows the response in progress.
+    /// The step that follows the response in progress.
     private enum Sequel {
         case nextRequest
         case close

@@ -43,7 +43,11 @@ final class RequestDecoder: ChannelInboundHandler {
     private let parts = WorkQueue<HTTPServerRequestPart>()
     /// Other events come from the connection, and are for the handlers of an upgraded protocol.
     private var isDecoding = false
+    /// The bytes of a chunked body since its last data: a chunk's size and extensions, or the trailers.
+    private var framingBytes = 0
 
+    /// The decoder keeps trailers, where the memory budget does not see them.
+    private static let maxFramingBytes = 8 << 10
     private static let lineFeed = UInt8(ascii: "\n")
     private static let carriageReturn = UInt8(ascii: "\r")
 
@@ -95,6 +99,8 @@ final class RequestDecoder: ChannelInboundHandler {
                 let count = end.map { $0 + 1 } ?? input.readableBytes
                 guard var bytes = input.getSlice(at: input.readerIndex, length: count) else { return nil }
                 if let error = decode(&bytes, context) { throw error }
+                framingBytes = parts.isEmpty ? framingBytes + count - offeredBytes : 0
+                guard framingBytes <= Self.maxFramingBytes else { throw .malformed }
                 input.moveReaderIndex(forwardBy: count - bytes.readableBytes)
                 state = .chunkedBody(offeredBytes: bytes.readableBytes)
             }
@@ -144,6 +150,8 @@ final class RequestDecoder: ChannelInboundHandler {
         // This error comes first, because it is the more precise one.
         let head = try RequestHead(decoded, method: method ?? decoded.method.rawValue, bytes: bytes.readableBytes)
         if let error { throw error }
+        // The decoder ends a CONNECT, and some upgrades, at the head. Their body would become the next request.
+        guard head.bodyLength == .none || parts.isEmpty else { throw .malformed }
         switch head.bodyLength {
         case .none: endRequest(context)
         case .bytes(let count): state = .sizedBody(remainingBytes: count)

@@ -100,11 +100,8 @@ struct TxnRequest {
     var overheadBytes: Int { 256 * elementCount }
 
     init(_ message: ByteBuffer, settings: V3Settings) throws(V3Error) {
-        // An element takes at least two bytes.
-        if message.readableBytes / 2 > settings.maxTotalTxnOps {
-            guard try TxnOutline(decoding: message).elementCount <= settings.maxTotalTxnOps else {
-                throw .tooManyOperations
-            }
+        guard try TxnOutline(decoding: message).elementCount <= settings.maxTotalTxnOps else {
+            throw .tooManyOperations
         }
         txn = try convert(Etcdserverpb_TxnRequest(decoding: message), maxTxnOps: settings.maxTxnOps, depth: 0)
         _ = try TouchedKeys(txn.success)
@@ -157,7 +154,10 @@ private struct TxnOutline: MessageOutline {
 
         mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
             while let field = try decoder.nextFieldNumber() {
-                if field == 4 { try decoder.decodeSingularMessageField(value: &nested) }
+                guard field == 4 else { continue }
+                // No encoder repeats the field, and merging each repetition would copy all the earlier ones.
+                guard nested == nil else { throw BinaryDecodingError.malformedProtobuf }
+                try decoder.decodeSingularMessageField(value: &nested)
             }
         }
     }

@@ -60,6 +60,8 @@ final class WatchCall: RequestStream, GuardedCall {
     private static let envelopeBytes = 64
     /// Further requests wait until the replica has created these watches, so that one stream cannot occupy either loop.
     private static let maxUnreported: Int64 = 64
+    /// A request has one field. Merging each repetition of it would copy the filters of all the earlier ones.
+    private static let maxRequestFields = 8
 
     init(_ context: ServiceContext, _ caller: Caller, _ responseStream: any ResponseStream) {
         self.context = context
@@ -78,6 +80,7 @@ final class WatchCall: RequestStream, GuardedCall {
                 stream = context.kv.openWatches(self)
                 context.authorizer.watchGuard.add(self)
             }
+            guard try FieldCount(decoding: message).count <= Self.maxRequestFields else { throw .malformed }
             switch try Etcdserverpb_WatchRequest(decoding: message).requestUnion {
             case .createRequest(let request):
                 if !create(request, isRetry: isRetry) { retryAfterCatchUp(at: message) }
