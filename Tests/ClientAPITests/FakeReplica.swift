@@ -290,6 +290,8 @@ final class FakeReplica: ReplicaBackend {
     }
 
     var tokens: [[UInt8]: AuthName] = [:]
+    /// Unless nil, changes are collected here and not applied.
+    var heldV3AuthChanges: [(V3AuthChangeResult) -> Void]?
 
     func changeV3Auth(_ command: V3AuthCommand, client: [UInt8], completion: @escaping (V3AuthChangeResult) -> Void) {
         if heldV3AuthChanges != nil { return heldV3AuthChanges?.append(completion) ?? () }

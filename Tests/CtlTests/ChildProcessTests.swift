@@ -9,7 +9,7 @@ struct ChildProcessTests {
         (["/"], "fork/exec /: permission denied"), (["/etc/passwd"], "fork/exec /etc/passwd: permission denied"),
     ])
     func failureHasGoErrorText(words: [String], text: String) async {
-        #expect(await ChildProcess.run(words, environment: [:]) == text)
+        #expect(await ChildProcess.run(words, environment: [:])?.text == text)
     }
 
     @Test
@@ -23,6 +23,6 @@ struct ChildProcessTests {
             withUnsafeCurrentTask { $0?.cancel() }
             return await ChildProcess.run(["sh", "-c", "exit 3"], environment: [:])
         }
-        #expect(await task.value == "exit status 3")
+        #expect(await task.value?.text == "exit status 3")
     }
 }

@@ -30,6 +30,13 @@ struct LockCommandTests {
         }
     }
 
+    @Test(arguments: [("exit 7", 7), ("kill $$", 255)] as [(String, Int32)])
+    func lockExitsWithTheStatusOfItsProgram(script: String, status: Int32) async throws {
+        let outcome = try await runAfterWaiting(
+            ["lock", "l", "--", "/bin/sh", "-c", script], ownKey: #"{"key":"bC8x","create_revision":"7"}"#)
+        #expect(outcome.status == status)
+    }
+
     @Test("A waiter whose key still exists runs the program")
     func waiterWithKeyRunsProgram() async throws {
         let outcome = try await runAfterWaiting(

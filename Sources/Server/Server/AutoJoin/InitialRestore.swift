@@ -39,8 +39,8 @@ enum InitialRestore {
         if FileOperations.isDirectory(source) {
             if let timelines = Archive(source)?.directories, timelines.count > 1 {
                 throw .rejected(
-                    "\(source) has several timelines; compare them with etcliteutl status, and set --initial-restore to one of: "
-                        + timelines.sorted().joined(separator: ", "))
+                    "\(source) has several timelines; compare them with `etcliteutl status \(source)`, "
+                        + "and set --initial-restore to one of: " + timelines.sorted().joined(separator: ", "))
             }
             let plan = try ArchiveRestore(source, source: files)
             notices += try plan.run(as: member, with: builder).notices + plan.notices

@@ -49,7 +49,7 @@ struct ListedMembers: Sendable {
     func mismatch(of status: JoinStatus, askedAs name: String) -> String? {
         guard let sender = status.sender else { return nil }
         if sender.name != name { return "a member named \(sender.name)" }
-        if sender.token != own.token { return "a member with another --initial-cluster-token" }
+        if sender.token != own.token { return "a member with another --initial-cluster-token; all need the same" }
         if Self.overlap(sender.peerURLs, peerURLs[name, default: []]) { return nil }
         return "a member whose peer URL is \(sender.peerURLs.joined(separator: ", "))"
     }

@@ -6,6 +6,13 @@ import Subprocess
 /// Except with `capture`, a program reads from `/dev/null` and inherits stdout, stderr and the process group, so Ctrl-C
 /// reaches it directly. The client never signals it.
 package enum ChildProcess {
+    /// The reason why a program did not start, or did not succeed.
+    struct Failure: Equatable {
+        let text: String
+        /// The status with which `etcdctl lock` exits: the program's own, 255 after a signal, and 1 if it did not start.
+        var status: Int32 = 1
+    }
+
     /// An error of kubectl may quote a whole object.
     private static let maxOutputBytes = 16 << 20
 
@@ -23,8 +30,8 @@ package enum ChildProcess {
     /// Runs a program and waits for it to exit, even if the task is cancelled.
     ///
     /// - Parameter words: The program and its arguments.
-    /// - Returns: The error text; nil on success.
-    static func run(_ words: [String], environment: [String: String]) async -> String? {
+    /// - Returns: Nil on success.
+    static func run(_ words: [String], environment: [String: String]) async -> Failure? {
         // Subprocess kills the child of a cancelled task. An unstructured task does not inherit the cancellation.
         await Task { await execute(words, environment: environment, onStart: {}) }.value
     }
@@ -36,28 +43,29 @@ package enum ChildProcess {
     static func start(_ words: [String], environment: [String: String]) async -> String? {
         let (outcomes, continuation) = AsyncStream.makeStream(of: String?.self)
         Task {
-            continuation.yield(await execute(words, environment: environment, onStart: { continuation.yield(nil) }))
+            let failure = await execute(words, environment: environment, onStart: { continuation.yield(nil) })
+            continuation.yield(failure?.text)
         }
         for await outcome in outcomes { return outcome }
         return nil
     }
 
     private static func execute(_ words: [String], environment: [String: String], onStart: @Sendable () -> Void) async
-        -> String?
+        -> Failure?
     {
         let program = words.first ?? ""
         let arguments = Array(words.dropFirst())
         var path = program
         if !program.contains("/") {
             guard let found = try? await Executable.name(program).resolveExecutablePath(in: .inherit) else {
-                return "exec: \"\(program)\": executable file not found in $PATH"
+                return Failure(text: "exec: \"\(program)\": executable file not found in $PATH")
             }
             path = found.string
         }
         // Subprocess reports a file that cannot be executed as missing, so these checks find the real reason.
         var file = stat()
-        guard stat(path, &file) == 0, access(path, X_OK) == 0 else { return startErrorText(errno, path) }
-        guard file.st_mode & S_IFMT == S_IFREG else { return startErrorText(EACCES, path) }
+        guard stat(path, &file) == 0, access(path, X_OK) == 0 else { return startFailure(errno, path) }
+        guard file.st_mode & S_IFMT == S_IFREG else { return startFailure(EACCES, path) }
         var configuration = Configuration(
             executable: .path(.init(path)),
             arguments: Arguments(executablePathOverride: program, remainingValues: arguments),
@@ -72,16 +80,17 @@ package enum ChildProcess {
                 configuration, input: .none, output: .currentStandardOutput, error: .currentStandardError
             ) { _ in onStart() }
             switch result.terminationStatus {
-            case .exited(let status): return status == 0 ? nil : "exit status \(status)"
-            case .signaled(let number): return "signal: \(String(cString: strsignal(number)).lowercased())"
+            case .exited(let status): return status == 0 ? nil : Failure(text: "exit status \(status)", status: status)
+            case .signaled(let number):
+                return Failure(text: "signal: \(String(cString: strsignal(number)).lowercased())", status: 255)
             }
         } catch {
-            return startErrorText((error as? SubprocessError)?.underlyingError?.rawValue ?? EINVAL, path)
+            return startFailure((error as? SubprocessError)?.underlyingError?.rawValue ?? EINVAL, path)
         }
     }
 
-    private static func startErrorText(_ code: Int32, _ path: String) -> String {
-        "fork/exec \(path): \(String(cString: strerror(code)).lowercased())"
+    private static func startFailure(_ code: Int32, _ path: String) -> Failure {
+        Failure(text: "fork/exec \(path): \(String(cString: strerror(code)).lowercased())")
     }
 
     /// Returns the environment in a form that Subprocess accepts: no name starts with a digit, and each value ends

@@ -36,14 +36,14 @@ extension V3 {
             environment["ETCD_LOCK_KEY"] = environment["ETCD_LOCK_KEY"] ?? String(decoding: key, as: UTF8.self)
             environment["ETCD_LOCK_REV"] = environment["ETCD_LOCK_REV"] ?? String(revision)
             try Task.checkCancellation()
-            let reason = await withTaskCancellationHandler {
+            let failure = await withTaskCancellationHandler {
                 await ChildProcess.run(program, environment: environment)
             } onCancel: {
                 invocation.console.errorLine(
                     "Error: session expired: the lease or its key is lost, and another client may hold the lock; "
                         + "the command is still running, so stop it if it must run alone")
             }
-            if let reason { throw CommandError(v3: reason) }
+            if let failure { throw CommandError(v3: failure.text, status: failure.status) }
         }
     }
 

@@ -57,8 +57,8 @@ extension V3 {
                 environment["ETCD_WATCH_EVENT_TYPE"] = GoFormat.quoted(Printer.name(ofEvent: event))
                 environment["ETCD_WATCH_KEY"] = GoFormat.quoted(Array(pair.key))
                 environment["ETCD_WATCH_VALUE"] = GoFormat.quoted(Array(pair.value))
-                if let reason = await ChildProcess.run(program, environment: environment) {
-                    throw CommandError(lines: "command \(GoFormat.quoted(list: program)) error (\(reason))")
+                if let failure = await ChildProcess.run(program, environment: environment) {
+                    throw CommandError(lines: "command \(GoFormat.quoted(list: program)) error (\(failure.text))")
                 }
             }
         }
