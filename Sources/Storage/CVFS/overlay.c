@@ -103,7 +103,7 @@ static const sqlite3_io_methods methods = {
     .xDeviceCharacteristics = overlay_characteristics,
 };
 
-/* Sets the read version to that of a rollback journal, and the write version to that of a sealed file
+/* Sets the write and read versions to those of a rollback journal, which also removes the seal
  * (sqlite.org/fileformat2.html#file_format_version_numbers). */
 static int leave_wal_mode(sqlite3_file *base) {
     unsigned char page[PAGE_BYTES_MAX];
@@ -112,8 +112,7 @@ static int leave_wal_mode(sqlite3_file *base) {
     int bytes = page[16] << 8 | page[17];
     if (bytes == 1) bytes = PAGE_BYTES_MAX;
     if (!etclite_page_checksum_is_valid(page, bytes, 1)) return SQLITE_CORRUPT;
-    page[18] = 3;
-    page[19] = 1;
+    page[18] = page[19] = 1;
     etclite_page_checksum_set(page, bytes, 1);
     return overlay_write(base, page, bytes, 0);
 }

@@ -1,5 +1,4 @@
 import Foundation
-import SQLite
 import Testing
 
 @Suite("Backups and ordinary accidents", .blocking)
@@ -23,8 +22,6 @@ struct BackupAccidentTests {
         let server = try startWithKeys()
         try #require(
             try Program.etcliteutl("backup", "--endpoints", "127.0.0.1:\(server.port)", testDir("hot.db")).succeeded)
-        // These are the bytes that etcd's `etcdctl` saves.
-        try Files.write(try server.client().request("GET", "/etclite/backup").body, to: testDir("download.db"))
         let written = HistoryFiles(of: server)
         try #require(try server.client().put("/last", "the last write").isSuccess)
         try #require(try Program.etcliteutl("backup", server.directory, testDir("cold.db")).succeeded)
@@ -42,7 +39,7 @@ struct BackupAccidentTests {
         let recorded = try [#require(history.closed.first), #require(history.bases.first)].map {
             history.path + "/" + $0
         }
-        for file in ["hot.db", "cold.db", "download.db"].map({ testDir($0) }) + recorded {
+        for file in ["hot.db", "cold.db"].map({ testDir($0) }) + recorded {
             let before = try Files.read(file)
             for statement in ["ANALYZE", "VACUUM", "PRAGMA journal_mode=WAL"] {
                 #expect(try Program.sqlite3(file, statement).text.contains("readonly"), "\(statement) in \(file)")
@@ -53,19 +50,11 @@ struct BackupAccidentTests {
         #expect(try keyCount(in: testDir("new")) == "5\n")
     }
 
-    /// A backup as release 1.1 wrote it: its header has the write version 1.
-    private func removingSeal(from backup: [UInt8]) -> [UInt8] {
-        let pageBytes = Int(backup[16]) << 8 | Int(backup[17])
-        var first = Array(backup[..<pageBytes])
-        first[18] = 1
-        PageChecksum.set(&first, number: 1)
-        return first + backup[pageBytes...]
-    }
-
+    /// The bytes of a download are what etcd's `etcdctl` saves, and what 1.1 did.
     @Test func salvageRecoversUnsealedBackupThatShellHasWrittenTo() throws {
         try Program.skipUnlessInstalled("sqlite3")
         let server = try startWithKeys()
-        let bytes = removingSeal(from: try server.client().request("GET", "/etclite/backup").body)
+        let bytes = try server.client().request("GET", "/etclite/backup").body
         server.kill()
         let accidents: [(sql: String, problem: String?)] = [
             ("ANALYZE", nil), ("VACUUM", nil), ("PRAGMA journal_mode=WAL", nil),

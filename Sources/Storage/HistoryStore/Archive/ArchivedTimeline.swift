@@ -44,7 +44,10 @@ package final class ArchivedTimeline {
         timeline = Archive.timeline(of: path)
         // `history` itself may be a link to another disk, or the path a link to it.
         let owner = [path, FileOperations.resolved(path)].compactMap(Self.owner(ofHistory:)).first
-        let member = FileSystem.simulated == nil ? owner.map { DirectorySource($0) } : nil
+        // Without a log beside it, a history is like any copy of one.
+        let member = owner.flatMap { owner in
+            FileSystem.simulated == nil && FileOperations.exists(owner.log) ? DirectorySource(owner) : nil
+        }
         member?.requestFlush()
         names = try source.list(directory)
         let start = prefix?.description ?? ""

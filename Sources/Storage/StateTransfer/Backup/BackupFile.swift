@@ -87,7 +87,7 @@ package enum BackupFile {
 
     /// Makes a private, trusted copy read-only for other programs, whose `ANALYZE` or `VACUUM` would void its page
     /// checksums.
-    private static func seal(_ path: String) throws(StorageError) {
+    static func seal(_ path: String) throws(StorageError) {
         let file = try Connection(path, as: .scratch)
         defer { file.close() }
         try file.seal()

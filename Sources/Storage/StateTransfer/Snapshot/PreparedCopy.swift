@@ -3,7 +3,7 @@ import SQLite
 import StateStore
 import StorageFiles
 
-/// A sealed backup, base snapshot or Raft snapshot of a running member. Its owner calls either `open` or `save`, once.
+/// A backup, a base snapshot or a Raft snapshot of a running member. Its owner calls either `open` or `save`, once.
 package struct PreparedCopy {
     /// Decides how much is checked in advance. Reading a copy always verifies the checksums of its pages.
     package enum Purpose: Sendable {
@@ -63,7 +63,6 @@ package struct PreparedCopy {
             let file = try Connection(partial, as: .scratch)
             defer { file.close() }
             let manifest = try addManifest(to: file)
-            try file.seal()
             return log == nil ? try BackupFile.verify(partial, cancellation) : manifest
         }
     }
@@ -76,7 +75,7 @@ package struct PreparedCopy {
         if let stream { stream } else { try CopySource(consuming: partial) }
     }
 
-    /// Makes the copy a new, durable file at its path.
+    /// Makes the copy a new, sealed, durable file at its path.
     @discardableResult
     package func save() throws(StorageError) -> CopyManifest {
         defer { stream?.close() }
@@ -86,6 +85,7 @@ package struct PreparedCopy {
                     toCopy: Int(stream.size), of: database, in: FileOperations.directoryOf(path))
                 try stream.write(to: partial, isCancelled: cancellation.isCancelledAfterPause)
             }
+            try BackupFile.seal(partial)
             try FileOperations.synchronize(partial)
             Failpoint.hit("backup.before-rename")
             try FileOperations.renameWithoutReplacing(partial, to: path)
