@@ -61,6 +61,14 @@ struct FreshnessTests {
         }
     }
 
+    @Test(arguments: [5, 7] as [Int])
+    func backupIsIncompleteOnlyIfTheHistoryIsAheadOfTheLog(logEnd: Int) throws {
+        let path = try member(logEnd: logEnd, history: payloads)
+        var isIncomplete = false
+        _ = try Backup.make(of: path, to: scratch("backup"), onIncomplete: { isIncomplete = true })
+        #expect(isIncomplete == (logEnd == 5))
+    }
+
     @Test func viewWithACatalogDoesNotOpenClosedSegmentsAgain() throws {
         let directory = try ArchivingMember(scratch("data"), ModelLog()).directory
         let catalog = SegmentCatalog(directory: directory.history)

@@ -10,10 +10,11 @@ package enum Backup {
     ///
     /// - Parameter onOmittedTail: Called when the log has entries that the backup does not include.
     /// - Parameter warn: Called with each reason why the backup may lack acknowledged writes.
+    /// - Parameter onIncomplete: Called when it lacks committed writes that the directory has.
     package static func make(
         of path: String, to file: String, progress: ProgressReport? = nil,
         onOmittedTail: (UncommittedTail) -> Void = { _ in },
-        warn: (String) -> Void = { _ in }
+        warn: (String) -> Void = { _ in }, onIncomplete: () -> Void = {}
     ) throws(StorageError) -> CopyManifest {
         let directory = try ReadOnlyOpen.directory(path)
         try requireNotDiverged(directory)
@@ -25,6 +26,7 @@ package enum Backup {
             : try BackupFile.make(ofStateIn: reader.directory, to: file, progress: progress)
         if let tail = source.freshness.uncommittedTail(after: manifest.applied.index) { onOmittedTail(tail) }
         source.freshness.notices(after: manifest.applied.index).forEach(warn)
+        if source.freshness.omitsCommittedEntries(after: manifest.applied.index) { onIncomplete() }
         Freshness.notices(forMember: manifest.member, of: manifest.configuration).forEach(warn)
         return manifest
     }

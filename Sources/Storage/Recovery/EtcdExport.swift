@@ -15,6 +15,8 @@ package enum EtcdExport {
         package let summary: SnapshotSummary
         /// Warnings for the operator.
         package let notices: [String]
+        /// Whether the snapshot lacks committed writes that its source has.
+        package let isIncomplete: Bool
     }
 
     /// - Parameters:
@@ -30,9 +32,12 @@ package enum EtcdExport {
         defer { withExtendedLifetime(staged) {} }
         let (backup, manifest): (String, CopyManifest)
         var notices: [String] = []
+        var isIncomplete = false
         if FileOperations.isDirectory(source) {
             backup = staged.directory + "/backup.db"
-            manifest = try Backup.make(of: source, to: backup, progress: progress, warn: { notices.append($0) })
+            manifest = try Backup.make(
+                of: source, to: backup, progress: progress, warn: { notices.append($0) },
+                onIncomplete: { isIncomplete = true })
         } else {
             progress?("verifying the backup", 0, nil)
             manifest = try Backup.inspect(of: source)
@@ -43,7 +48,9 @@ package enum EtcdExport {
         let summary = try SnapshotSummary(staged.path)
         try staged.publish()
         notices += try Self.notices(revisions) + ExcludedPrefixes.notices(forFile: backup)
-        return Report(backup: manifest, revision: revisions.latestRevision, summary: summary, notices: notices)
+        return Report(
+            backup: manifest, revision: revisions.latestRevision, summary: summary, notices: notices,
+            isIncomplete: isIncomplete)
     }
 
     /// Converts a verified backup into a snapshot without the trailing digest, for a server that is about to send it.

@@ -59,40 +59,51 @@ struct BackupCommand: AsyncParsableCommand {
     }
 
     /// Makes the backup, and returns the entries of a directory's log that it omits.
-    private func make(_ file: String) async throws -> (CopyManifest, UncommittedTail?) {
+    private struct Outcome {
+        let manifest: CopyManifest
+        var omittedTail: UncommittedTail?
+        /// Whether the backup lacks committed writes that its source has.
+        var isIncomplete = false
+    }
+
+    private func make(_ file: String) async throws -> Outcome {
         let result = try await copy(to: file)
         for notice in try ExcludedPrefixes.notices(forFile: file) { Output.note(notice) }
         return result
     }
 
-    private func copy(to file: String) async throws -> (CopyManifest, UncommittedTail?) {
+    private func copy(to file: String) async throws -> Outcome {
         if paths.count == 1 {
-            return (
-                try await connection.downloadBackup(
-                    to: file, within: commandTimeout, progress: common.progressReporter()), nil
-            )
+            return Outcome(
+                manifest: try await connection.downloadBackup(
+                    to: file, within: commandTimeout, progress: common.progressReporter()))
         }
         if treeOnly {
             let manifest = try Backup.make(ofStateIn: paths[0], to: file, progress: common.progressReporter())
             Output.note("the log was not read; writes after index \(manifest.applied.index) are omitted")
-            return (manifest, nil)
+            return Outcome(manifest: manifest)
         }
         var omittedTail: UncommittedTail?
+        var isIncomplete = false
         let manifest = try Remedy.suggesting(for: paths[0]) {
             try Backup.make(
                 of: paths[0], to: file, progress: common.progressReporter(), onOmittedTail: { omittedTail = $0 },
-                warn: Output.note)
+                warn: Output.note, onIncomplete: { isIncomplete = true })
         }
-        return (manifest, omittedTail)
+        return Outcome(manifest: manifest, omittedTail: omittedTail, isIncomplete: isIncomplete)
     }
 
     func run() async throws {
         let file = paths[paths.count - 1]
-        let ((manifest, omittedTail), bytes) =
+        let (outcome, bytes) =
             file == StandardStreams.name
             ? try await StandardStreams.send(make) : (try await make(file), FileOperations.size(file) ?? 0)
-        if common.json { return Output.print(json: manifest.json(file: file, bytes: bytes, omittedTail: omittedTail)) }
-        Output.print(table: manifest.rows(file: file) + [("size", "\(bytes) bytes")])
+        if common.json {
+            Output.print(json: outcome.manifest.json(file: file, bytes: bytes, omittedTail: outcome.omittedTail))
+        } else {
+            Output.print(table: outcome.manifest.rows(file: file) + [("size", "\(bytes) bytes")])
+        }
+        if outcome.isIncomplete { throw ExitCode(1) }
     }
 }
 

@@ -26,15 +26,17 @@ struct ExportCommand: ParsableCommand {
         for notice in report.notices { Output.note(notice) }
         let summary = report.summary
         if common.json {
-            return Output.print(
+            Output.print(
                 json: [
                     "file": file, "revision": report.revision, "keys": report.backup.keys, "hash": summary.hash,
                     "bytes": summary.bytes,
                 ])
+        } else {
+            Output.print(table: [
+                ("snapshot", file), ("revision", "\(report.revision)"), ("v3 keys", "\(report.backup.keys)"),
+                ("hash", String(summary.hash, radix: 16)), ("size", "\(summary.bytes) bytes"),
+            ])
         }
-        Output.print(table: [
-            ("snapshot", file), ("revision", "\(report.revision)"), ("v3 keys", "\(report.backup.keys)"),
-            ("hash", String(summary.hash, radix: 16)), ("size", "\(summary.bytes) bytes"),
-        ])
+        if report.isIncomplete { throw ExitCode(1) }
     }
 }

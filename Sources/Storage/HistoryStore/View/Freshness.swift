@@ -96,6 +96,9 @@ package struct Freshness: Sendable {
         UncommittedTail(committed: max(index, lastUsable), last: logEnd)
     }
 
+    /// Whether a result up to `index` lacks committed entries that other files of the directory hold.
+    package func omitsCommittedEntries(after index: Index) -> Bool { index < lastUsable }
+
     /// Set if the member may have had entries that no file holds.
     package var lossNotice: String? {
         let reached = max(markedEnd, last)
@@ -116,7 +119,7 @@ package struct Freshness: Sendable {
                 "the changes from index \(first) on are unconfirmed: the recorder has not finished checking that etcd was not "
                     + "restored before them. If it was, name an earlier moment")
         }
-        if index < lastUsable {
+        if omitsCommittedEntries(after: index) {
             notices.append(
                 "the committed entries \(index.next) to \(lastUsable) are omitted, although other files in \(path) hold them; "
                     + "to include them, use etcliteutl replay --to now on that directory")
