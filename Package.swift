@@ -421,3 +421,14 @@ let package = Package(
     targets: targets,
     swiftLanguageModes: [.v6]
 )
+
+// SwiftPM compiles all tests into one program, whichever of them are to run. `tools/test` without arguments sets this
+// variable, so that it compiles only its short set.
+if Context.environment["ETCLITE_SHORT_TESTS"] != nil {
+    let longTargets = ["StorageTests", "RecoveryTests", "SimulationTests", "FuzzCorpusTests"]
+    package.targets.removeAll { longTargets.contains($0.name) }
+    package.targets.first { $0.name == "EndToEndTests" }?.exclude = [
+        "CLI", "Clients", "Cluster", "Compatibility", "Costs", "Faults", "History", "Security", "Server", "SteadyState",
+        "Storage", "Upgrade", "V2", "V3",
+    ]
+}
