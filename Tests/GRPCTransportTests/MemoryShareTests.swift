@@ -74,7 +74,7 @@ struct MemoryShareTests {
         }
     }
 
-    @Test func newClaimDoesNotWaitForAllOlderOnesOfItsCaller() {
+    @Test func connectionsOfOneCallerGetTheOverdraftInTheOrderOfArrival() {
         let calls = (0..<20).map { _ in call() }
         var granted: [Int] = []
         for (number, account) in calls.enumerated() {
@@ -85,7 +85,7 @@ struct MemoryShareTests {
         }
         calls[0].close()
         runGrants()
-        #expect(granted.prefix(4) == [19, 1, 2, 3])
+        #expect(granted == Array(1..<20))
     }
 
     @Test func callsThatHoldRequestsAndNeedMoreAllFinish() {

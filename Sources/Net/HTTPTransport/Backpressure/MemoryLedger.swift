@@ -33,9 +33,8 @@ final class MemoryLedger {
         fileprivate var clientCount = 0
         fileprivate var lastTurn = 0
         /// The last client that began to wait while it held nothing. It must not wait for any number of stalled ones,
-        /// so it may use the whole share, and gets every other turn at the overdraft.
+        /// so it may use the whole share.
         fileprivate weak var newcomer: Client?
-        fileprivate var prefersNewcomer = false
         /// The number of holds on each shared buffer, by its address.
         fileprivate var holds: [UInt: Int] = [:]
         /// Hosts have none, because a client may have any number of addresses.
@@ -239,7 +238,6 @@ final class MemoryLedger {
         overdraft = holder
         lastNumber += 1
         holder.client.caller.lastTurn = lastNumber
-        holder.client.caller.prefersNewcomer.toggle()
     }
 
     // MARK: Waiting
@@ -290,12 +288,7 @@ final class MemoryLedger {
                 }
             }
         }
-        func turn(_ claim: Claim) -> (Int, Int) {
-            let caller = claim.holder.client.caller
-            return (
-                caller.lastTurn, caller.prefersNewcomer && caller.newcomer === claim.holder.client ? 0 : claim.number
-            )
-        }
+        func turn(_ claim: Claim) -> (Int, Int) { (claim.holder.client.caller.lastTurn, claim.number) }
         if overdraft == nil, let claim = waiting.compactMap(\.oldestClaim).min(by: { turn($0) < turn($1) }) {
             beginOverdraft(claim.holder)
             grant(claim)
