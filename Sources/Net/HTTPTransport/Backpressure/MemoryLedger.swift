@@ -32,9 +32,6 @@ final class MemoryLedger {
         fileprivate var usage = Usage()
         fileprivate var clientCount = 0
         fileprivate var lastTurn = 0
-        /// The last client that began to wait while it held nothing. It must not wait for any number of stalled ones,
-        /// so it may use the whole share.
-        fileprivate weak var newcomer: Client?
         /// The number of holds on each shared buffer, by its address.
         fileprivate var holds: [UInt: Int] = [:]
         /// Hosts have none, because a client may have any number of addresses.
@@ -211,7 +208,7 @@ final class MemoryLedger {
             return client.usage.state + bytes <= (share - caller.usage.state + client.usage.state) / 8 * 7
         }
         // The last part is for the caller's connections that neither hold nor wait for anything.
-        let isIdle = client.usage.buffers == 0 && (client.claimedBytes == 0 || caller.newcomer === client)
+        let isIdle = client.usage.buffers == 0 && client.claimedBytes == 0
         return caller.usage.buffers + bytes <= share - (isIdle ? 0 : max(share / 8, min(share / 2, pool / 32)))
     }
 
@@ -248,7 +245,6 @@ final class MemoryLedger {
         claim.number = lastNumber
         claim.ticket = client.claims[claim.magnitude, default: FairQueue()].append(
             claim, from: claim.holder.buffers > 0)
-        if client.claimedBytes + client.usage.buffers == 0 { client.caller.newcomer = client }
         if client.caller.usage.buffers == 0, !client.caller.isAnonymous { latestCaller = client.caller }
         client.claimedBytes += claim.bytes
         if !exchange(&client.isListed, with: true) { waiting.append(client) }
