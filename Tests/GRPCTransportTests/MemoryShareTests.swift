@@ -88,6 +88,14 @@ struct MemoryShareTests {
         #expect(granted == Array(1..<20))
     }
 
+    @Test func smallResponsePassesTheWaitingListsOfItsConnection() {
+        let connection = ConnectionMemory(budget, of: channel)
+        let lists = (0..<100).map { _ in MemoryAccount(connection) }
+        for list in lists { _ = list.reserve(.response, 1 << 20) {} }
+        #expect(lists[99].isWaiting(for: .response))
+        #expect(MemoryAccount(connection).reserve(.response, 100_000))
+    }
+
     @Test func callsThatHoldRequestsAndNeedMoreAllFinish() {
         for account in fill(.request, as: "a").filter({ $0.reserve(.response, 8 << 20, orLater: $0.close) }) {
             account.close()

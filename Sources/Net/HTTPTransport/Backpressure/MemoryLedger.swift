@@ -49,12 +49,10 @@ final class MemoryLedger {
         let allowance: Int
         fileprivate var bytes = InlineArray<4, Int>(repeating: 0)
         fileprivate var usage = Usage()
-        /// By order of magnitude. Calls that already hold buffers alternate with the others, because finishing them
-        /// frees more.
-        fileprivate var claims: [Int: FairQueue<Bool, Claim>] = [:]
+        /// Calls that already hold buffers alternate with the others, because finishing them frees more.
+        fileprivate var claims = FairQueue<Bool, Claim>()
         fileprivate var claimedBytes = 0
         fileprivate var isListed = false
-        fileprivate var oldestClaim: Claim? { claims.values.compactMap(\.first).min { $0.number < $1.number } }
 
         fileprivate init(_ caller: Caller, connection: ObjectIdentifier, allowance: Int) {
             self.caller = caller
@@ -71,7 +69,6 @@ final class MemoryLedger {
         fileprivate var number = 0
         /// Nil once it is granted.
         fileprivate var ticket: FairQueue<Bool, Claim>.Ticket?
-        fileprivate var magnitude: Int { (bytes.bitWidth - bytes.leadingZeroBitCount) / 2 }
 
         init(_ holder: MemoryHolder, bytes: Int, wake: @escaping @Sendable () -> Void) {
             self.holder = holder
@@ -243,8 +240,7 @@ final class MemoryLedger {
         let client = claim.holder.client
         lastNumber += 1
         claim.number = lastNumber
-        claim.ticket = client.claims[claim.magnitude, default: FairQueue()].append(
-            claim, from: claim.holder.buffers > 0)
+        claim.ticket = client.claims.append(claim, from: claim.holder.buffers > 0)
         if client.caller.usage.buffers == 0, !client.caller.isAnonymous { latestCaller = client.caller }
         client.claimedBytes += claim.bytes
         if !exchange(&client.isListed, with: true) { waiting.append(client) }
@@ -260,8 +256,7 @@ final class MemoryLedger {
     func withdraw(_ claim: Claim) {
         guard let ticket = claim.ticket.take() else { return add(-claim.bytes, .buffers, to: claim.holder) }
         let client = claim.holder.client
-        client.claims[claim.magnitude]?.remove(ticket)
-        if client.claims[claim.magnitude]?.isEmpty == true { client.claims[claim.magnitude] = nil }
+        client.claims.remove(ticket)
         client.claimedBytes -= claim.bytes
     }
 
@@ -270,7 +265,7 @@ final class MemoryLedger {
     func grantClaims() -> [@Sendable () -> Void] {
         var wakes: [@Sendable () -> Void] = []
         func grant(_ claim: Claim) {
-            _ = claim.holder.client.claims[claim.magnitude]?.popFirst()
+            _ = claim.holder.client.claims.popFirst()
             withdraw(claim)
             add(claim.bytes, .buffers, to: claim.holder)
             wakes.append(claim.wake)
@@ -278,14 +273,10 @@ final class MemoryLedger {
         if let overdraft { add(0, .buffers, to: overdraft) }
         waiting.sort { $0.usage.buffers + $0.claimedBytes < $1.usage.buffers + $1.claimedBytes }
         for client in waiting {
-            for magnitude in client.claims.keys.sorted() {
-                while let claim = client.claims[magnitude]?.first, fits(claim.bytes, .buffers, claim.holder) {
-                    grant(claim)
-                }
-            }
+            while let claim = client.claims.first, fits(claim.bytes, .buffers, claim.holder) { grant(claim) }
         }
         func turn(_ claim: Claim) -> (Int, Int) { (claim.holder.client.caller.lastTurn, claim.number) }
-        if overdraft == nil, let claim = waiting.compactMap(\.oldestClaim).min(by: { turn($0) < turn($1) }) {
+        if overdraft == nil, let claim = waiting.compactMap(\.claims.first).min(by: { turn($0) < turn($1) }) {
             beginOverdraft(claim.holder)
             grant(claim)
         }
