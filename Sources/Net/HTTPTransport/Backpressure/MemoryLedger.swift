@@ -37,6 +37,7 @@ final class MemoryLedger {
         /// Hosts have none, because a client may have any number of addresses.
         fileprivate var hasMinShare: Bool { if case .host = name { false } else { true } }
         fileprivate var isAnonymous: Bool { if case .anonymous = name { true } else { false } }
+        /// Its share of what the other callers leave.
         fileprivate var eighths: Int { isAnonymous ? 2 : 6 }
 
         fileprivate init(_ name: Name) { self.name = name }
@@ -76,6 +77,8 @@ final class MemoryLedger {
             self.wake = wake
         }
     }
+
+    private static let maxSmallBufferBytes = 256 << 10
 
     private(set) var usedBytes = 0
     private(set) var waiting: [Client] = []
@@ -186,27 +189,55 @@ final class MemoryLedger {
         return caller.usage[kind] <= limit || kind == .buffers && mayOverdraw(holder)
     }
 
+    /// Whether the holder may have `bytes` more without the overdraft.
     private func fits(_ bytes: Int, _ kind: Kind, _ holder: MemoryHolder) -> Bool {
         let client = holder.client
-        let caller = holder.client.caller
         if client.bytes[kind.rawValue] + bytes <= client.allowance { return true }
-        let isFavored = caller === favoredCaller && caller.usage.buffers <= holder.buffers
-        // Watches leave room for calls, and lists for small responses.
-        let leavesRoom = kind == .watches || kind == .buffers && holder.buffers + bytes > 256 << 10 && !isFavored
-        func rest(of bytes: Int, after usage: Usage) -> Int {
+        let leavesHeadroom = mustLeaveHeadroom(bytes, kind, holder)
+        let share = shareBytes(of: client.caller, kind, leavesHeadroom: leavesHeadroom)
+        let room = kind == .buffers ? bufferRoom(for: client, in: share) : stateRoom(for: client, in: share)
+        return bytes <= room
+    }
+
+    /// The headroom is the last eighth of the memory. Watches leave it for calls, and large buffers for small ones.
+    private func mustLeaveHeadroom(_ bytes: Int, _ kind: Kind, _ holder: MemoryHolder) -> Bool {
+        switch kind {
+        case .calls, .input: return false
+        case .watches: return true
+        case .buffers:
+            let caller = holder.client.caller
+            let isOnlyCallOfFavoredCaller = caller === favoredCaller && caller.usage.buffers <= holder.buffers
+            return holder.buffers + bytes > Self.maxSmallBufferBytes && !isOnlyCallOfFavoredCaller
+        }
+    }
+
+    /// The most that the caller may hold: its fraction of what the others leave, or its minimum.
+    private func shareBytes(of caller: Caller, _ kind: Kind, leavesHeadroom: Bool) -> Int {
+        func free(of bytes: Int, after usage: Usage) -> Int {
+            // State never drains, so it must leave a quarter for buffers.
             let capacity = kind == .buffers ? max(bytes / 4, bytes - usage.state) : bytes / 4 * 3
-            return capacity - (leavesRoom ? capacity / 8 : 0) - usage[kind]
+            let headroom = leavesHeadroom ? capacity / 8 : 0
+            return capacity - headroom - usage[kind]
         }
-        let pool = poolBytes(of: caller)
-        let free = min(
-            rest(of: maxBytes, after: usage), rest(of: pool, after: caller.isAnonymous ? caller.usage : usage))
-        let share = max(minShare(of: caller), (free + caller.usage[kind]) / 8 * caller.eighths)
-        guard kind == .buffers else {
-            return client.usage.state + bytes <= (share - caller.usage.state + client.usage.state) / 8 * 7
-        }
-        // The last part is for the caller's connections that neither hold nor wait for anything.
-        let isIdle = client.usage.buffers == 0 && client.claimedBytes == 0
-        return caller.usage.buffers + bytes <= share - (isIdle ? 0 : max(share / 8, min(share / 2, pool / 32)))
+        let freeInAll = free(of: maxBytes, after: usage)
+        let freeInPool = free(of: poolBytes(of: caller), after: caller.isAnonymous ? caller.usage : usage)
+        let leftByOthers = min(freeInAll, freeInPool) + caller.usage[kind]
+        return max(minShare(of: caller), leftByOthers / 8 * caller.eighths)
+    }
+
+    /// The state that the client may add. It gets 7/8 of what the caller's other connections leave of the share.
+    private func stateRoom(for client: Client, in share: Int) -> Int {
+        let heldByOthers = client.caller.usage.state - client.usage.state
+        return (share - heldByOthers) / 8 * 7 - client.usage.state
+    }
+
+    /// The buffers that the client may add. The last part of the share is for the caller's connections that neither
+    /// hold nor wait for any.
+    private func bufferRoom(for client: Client, in share: Int) -> Int {
+        let unused = share - client.caller.usage.buffers
+        if client.usage.buffers == 0, client.claimedBytes == 0 { return unused }
+        let keptForIdleClients = max(share / 8, min(share / 2, poolBytes(of: client.caller) / 32))
+        return unused - keptForIdleClients
     }
 
     /// The memory of which the caller gets a share.
@@ -246,10 +277,10 @@ final class MemoryLedger {
         if !exchange(&client.isListed, with: true) { waiting.append(client) }
     }
 
-    /// Lets the caller that came last use the room for small responses, with one call at a time.
+    /// Lets the caller that came last use the headroom, with one call at a time.
     ///
     /// It then need not wait until a crowd of slow readers is served. If each were favored on arrival, the crowd would
-    /// fill that room.
+    /// fill the headroom.
     func favorLatestCaller() { favoredCaller = latestCaller }
 
     /// Takes the claim out of its queue, or releases it if it has been granted.
