@@ -109,6 +109,15 @@ struct PlainRequestTests {
         #expect(client.server.budget.usedBytes >= 16_000)
     }
 
+    @Test(arguments: [false, true])
+    func escapedHeadIsChargedAtItsDecodedSize(isComplete: Bool) throws {
+        let client = try TestClient(http: http)
+        // 10,000 bytes beyond ASCII.
+        let fields = Array(repeating: ("x", String(repeating: "é", count: 50)), count: 100)
+        try client.send(1, isComplete ? 5 : 1, 1, Self.head("GET", "/hold", fields))
+        #expect(client.server.budget.usedBytes >= 30_000)
+    }
+
     @Test func streamIsNotChunkedAndResetClosesIt() throws {
         let client = try TestClient(http: http)
         try client.send(1, 5, 1, Self.head("GET", "/hold"))

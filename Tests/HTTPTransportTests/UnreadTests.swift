@@ -186,6 +186,17 @@ struct UnreadTests {
         withExtendedLifetime(clients) {}
     }
 
+    @Test(arguments: [("PUT /", " HTTP/1.1"), ("PUT / HTTP/1.1\r\nX-Field: ", "")])
+    func headWithInvalidUTF8IsChargedAtItsDecodedSize(before: String, after: String) throws {
+        let server = try TestServer()
+        let client = try server.client()
+        client.send(before)
+        client.send([UInt8](repeating: 0xff, count: 100_000))
+        client.send(after + "\r\nHost: x\r\nContent-Length: 1\r\n\r\n")
+        #expect(try server.eventually { listener, _ in listener.budget.usedBytes >= 300_000 })
+        withExtendedLifetime(client) {}
+    }
+
     @Test("An exhausted budget rejects large heads that are still arriving", arguments: [false, true])
     func exhaustedBudgetRejectsPartialHeads(isEncrypted: Bool) throws {
         var limits = HTTPServerLimits()

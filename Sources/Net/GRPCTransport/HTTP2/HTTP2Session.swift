@@ -44,6 +44,8 @@ final class HTTP2Session {
         /// The names are in lower case. In the values, bytes beyond ASCII are percent-encoded.
         var fields: HTTPFieldList = []
         /// See `Settings.maxHeaderListBytes`.
+        var listBytes = 0
+        /// The memory of `fields`, in which an escaped byte takes three.
         var bytes = 0
         var endsStream = false
     }
@@ -231,8 +233,9 @@ final class HTTP2Session {
     private func addField(name: UnsafeBufferPointer<UInt8>, value: UnsafeBufferPointer<UInt8>, of stream: StreamID)
         -> Int32
     {
-        partialBlock.bytes += name.count + value.count + 32
-        guard partialBlock.bytes <= maxHeaderListBytes, nghttp2_check_header_name(name.baseAddress, name.count) != 0,
+        partialBlock.listBytes += name.count + value.count + 32
+        guard partialBlock.listBytes <= maxHeaderListBytes,
+            nghttp2_check_header_name(name.baseAddress, name.count) != 0,
             nghttp2_check_header_value(value.baseAddress, value.count) != 0
         else {
             partialBlock = HeaderBlock()
@@ -243,6 +246,7 @@ final class HTTP2Session {
             value.allSatisfy { $0 < 0x80 } ? String(decoding: value, as: UTF8.self) : String(escapingNonASCII: value)
         if partialBlock.fields.isEmpty { partialBlock.fields.reserveCapacity(12) }
         partialBlock.fields.append((String(decoding: name, as: UTF8.self), text))
+        partialBlock.bytes += MemoryLayout<HTTPFieldList.Element>.stride + name.count + text.utf8.count
         return 0
     }
 

@@ -60,7 +60,7 @@ final class PlainStream: HTTP2StreamHandler, HTTPCarrier {
         let hosts = [head.authority].compactMap { $0 } + head.fields.filter { $0.name == "host" }.map(\.value)
         guard Set(hosts.map { $0.lowercased() }).count <= 1 else { return nil }
         if let host = hosts.first { fields.insert(("host", host), at: 0) }
-        var request = HTTPRequest(method: head.method, target: head.path, fields: fields, headBytes: head.bytes)
+        var request = HTTPRequest(method: head.method, target: head.path, fields: fields)
         let connection = stream.connection
         request.remoteAddress = ClientAddress.text(connection.remoteAddress)
         request.isEncrypted = connection.socket.isEncrypted

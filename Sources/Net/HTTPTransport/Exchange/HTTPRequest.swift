@@ -37,11 +37,13 @@ package struct HTTPRequest {
         let fields: HTTPFieldList
         let bytes: Int
 
-        init(method: String, target: String, fields: HTTPFieldList, bytes: Int) {
+        init(method: String, target: String, fields: HTTPFieldList) {
             self.method = method
             self.target = target
             self.fields = fields
-            self.bytes = bytes
+            bytes = fields.reduce(method.utf8.count + target.utf8.count) {
+                $0 + MemoryLayout<HTTPFieldList.Element>.stride + $1.name.utf8.count + $1.value.utf8.count
+            }
         }
     }
 
@@ -59,10 +61,9 @@ package struct HTTPRequest {
     /// - Parameters:
     ///   - target: Not empty, in ASCII, and without whitespace or control characters.
     ///   - fields: Their values have no control characters except tabs.
-    ///   - headBytes: The size of all that, for the memory budget.
-    package init(method: String, target: String, fields: HTTPFieldList, headBytes: Int) {
+    package init(method: String, target: String, fields: HTTPFieldList) {
         verb = HTTPVerb(method: method)
-        head = Head(method: method, target: target, fields: fields, bytes: headBytes)
+        head = Head(method: method, target: target, fields: fields)
     }
 
     package var method: String { head.method }
@@ -73,6 +74,7 @@ package struct HTTPRequest {
     /// All header fields. To compare a value, use `values(of:)`.
     package var allFields: HTTPFieldList { head.fields }
 
+    /// The memory of the decoded head. A byte that was escaped, or replaced as invalid UTF-8, has become three.
     var headBytes: Int { head.bytes }
 
     /// The common name that identifies the sender of this request. Empty for a forwarded request, whose certificate is

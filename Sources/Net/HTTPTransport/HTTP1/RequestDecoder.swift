@@ -148,7 +148,7 @@ final class RequestDecoder: ChannelInboundHandler {
         }
         guard case .head(let decoded) = parts.popFirst() else { throw error ?? .malformed }
         // This error comes first, because it is the more precise one.
-        let head = try RequestHead(decoded, method: method ?? decoded.method.rawValue, bytes: bytes.readableBytes)
+        let head = try RequestHead(decoded, method: method ?? decoded.method.rawValue)
         if let error { throw error }
         // The decoder ends a CONNECT, and some upgrades, at the head. Their body would become the next request.
         guard head.bodyLength == .none || parts.isEmpty else { throw .malformed }

@@ -11,9 +11,9 @@ struct RequestHead {
     private(set) var expectsContinue = false
 
     /// Adds the rules of RFC 9112 that NIOHTTP1 leaves to the server. It has rejected conflicting lengths already.
-    init(_ head: HTTPRequestHead, method: String, bytes: Int) throws(HTTPRequestError) {
+    init(_ head: HTTPRequestHead, method: String) throws(HTTPRequestError) {
         let fields: HTTPFieldList = head.headers.map { ($0.name, Self.withoutTrailingBlanks($0.value)) }
-        request = HTTPRequest(method: method, target: head.uri, fields: fields, headBytes: bytes)
+        request = HTTPRequest(method: method, target: head.uri, fields: fields)
         isHTTP10 = head.version.minor == 0
         isKeepAlive = head.isKeepAlive
         var hostCount = 0
