@@ -57,25 +57,6 @@ struct ReadsTests {
         #expect(completed.value == ["first", "second"] && host.v2Reads.count == 1)
     }
 
-    @Test func withdrawnReadsAreBoundedUntilTheApplyThreadAnswers() {
-        for _ in 0..<33_000 { replica.withdraw(.read(read("left", quorum: false))) }
-        #expect(host.v2Reads.count < 33_000 && completed.value.last == "left overloaded")
-        replica.receive([.read(number: host.v2Reads[0].request.number, ReadResult(.unavailable(.stopped), index: 0))])
-        #expect(read("next", quorum: false) != 0)
-    }
-
-    @Test func cancelledWatchesAreBoundedUntilTheApplyThreadAnswers() {
-        let path = TreePath("/" + String(repeating: "k", count: 4000))
-        func watch() -> WatchToken {
-            replica.v2Watches.watch(path, recursive: false, isStream: false, since: 0, sink: Sink())
-        }
-        for _ in 0..<4000 { replica.v2Watches.cancel(watch()) }
-        let count = host.lookups.count
-        replica.receive([.watchRejected(host.lookups[0].request.token, path)])
-        _ = watch()
-        #expect(count < 4000 && host.lookups.count == count + 1)
-    }
-
     @Test("Timed-out reads fail and withdrawn reads do not complete")
     func timedOutReadsFailAndWithdrawnReadsDoNotComplete() {
         let plain = (0..<2).map { _ in read("plain", quorum: false) }

@@ -44,7 +44,6 @@ package final class Reads: ReplicaComponent {
     /// The waiters that will share the next ReadIndex request.
     private var group: [UInt64] = []
     private var runningV2: [UInt64: RunningV2Read] = [:]
-    private var withdrawn = WithdrawnLookups()
     package let v2Cache: Guarded<ReadCache>
     private var lastNumber: UInt64 = 0
 
@@ -102,7 +101,6 @@ package final class Reads: ReplicaComponent {
         if let reason = disk.readRejection {
             return complete(ReadResult(.unavailable(reason), index: 0))
         }
-        if withdrawn.isFull { return complete(ReadResult(.unavailable(.overloaded), index: 0)) }
         let request = V2Read(number: newNumber(), path: path, isRecursive: recursive, encoder: encoder)
         if quorum {
             guard isAlone else { return requestReadIndex(request.number, .v2(request, completion)) }
@@ -142,7 +140,6 @@ package final class Reads: ReplicaComponent {
     func complete(_ number: UInt64, _ result: ReadResult) {
         metrics.count(result)
         guard let read = runningV2.removeValue(forKey: number) else { return }
-        if read.completion == nil { withdrawn.remove(read.path) }
         // A result from the scan thread can have another index than the cache, and the file may have changed in
         // between.
         if result.index == keysIndex, case .found(.file(let node)) = result.outcome {
@@ -249,7 +246,6 @@ package final class Reads: ReplicaComponent {
             if !disk.isStopping { raft.step(.readsAbandoned([waiter.number])) }
         }
         var v2 = exchange(&runningV2, with: [:])
-        withdrawn = WithdrawnLookups()
         let result = ReadResult(.unavailable(reason), index: 0)
         work.inSlices(v2.keys.sorted()) { [unowned work] number in
             work.add(v2.removeValue(forKey: number)?.completion.map { .read(Reply($0, result)) })
@@ -262,7 +258,6 @@ package final class Reads: ReplicaComponent {
         guard let read = runningV2[number], read.completion != nil else { return }
         runningV2[number]?.completion = nil
         read.operation.cancel()
-        withdrawn.add(read.path)
     }
 
     // MARK: Cache maintenance
@@ -288,18 +283,6 @@ package final class Reads: ReplicaComponent {
             $0.index = keysIndex
         }
     }
-}
-
-/// The memory of v2 reads or watches whose clients have left. They stay in the apply thread's queue for as long as it
-/// is busy.
-struct WithdrawnLookups {
-    private var bytes = 0
-    private static let overheadBytes = 512
-
-    var isFull: Bool { bytes >= 16 << 20 }
-
-    mutating func add(_ path: TreePath) { bytes += Self.overheadBytes + path.bytes.count }
-    mutating func remove(_ path: TreePath) { bytes -= Self.overheadBytes + path.bytes.count }
 }
 
 extension ReadableRevisions {

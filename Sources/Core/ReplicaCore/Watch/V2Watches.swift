@@ -28,7 +28,6 @@ package final class V2Watches: ReplicaComponent {
     let queue: WatchQueue
     private var watchers: [UInt64: Watcher] = [:]
     private var index = WatchIndex<UInt64>()
-    private var withdrawn = WithdrawnLookups()
     private var lastNumber: UInt64 = 0
 
     /// An event that has waited this long goes to few streams. The others end, because they cannot catch up.
@@ -56,7 +55,7 @@ package final class V2Watches: ReplicaComponent {
         metrics.counters.watchRequests += 1
         if disk.isStopping {
             sink.ended()
-        } else if let reason = disk.readRejection ?? (withdrawn.isFull ? .overloaded : nil) {
+        } else if let reason = disk.readRejection {
             sink.unavailable(reason)
         } else {
             let lookup = V2WatchLookup(token: token, path: path, isRecursive: recursive, since: since)
@@ -75,17 +74,11 @@ package final class V2Watches: ReplicaComponent {
         // The path of a running lookup is unwatched when its response finds no watcher.
         guard let lookup = watcher.runningLookup else { return stateQueue.unwatch(watcher.lookup.path) }
         lookup.cancel()
-        withdrawn.add(watcher.lookup.path)
-    }
-
-    private func endWithdrawnLookup(of path: TreePath) {
-        withdrawn.remove(path)
-        stateQueue.unwatch(path)
     }
 
     func handleLookup(_ token: WatchToken, _ path: TreePath, _ lookup: EventLookup, at now: UInt64) {
         queue.submit(bytes: lookup.bytes) { [self] in
-            guard let watcher = watchers[token.number] else { return endWithdrawnLookup(of: path) }
+            guard let watcher = watchers[token.number] else { return stateQueue.unwatch(path) }
             watcher.runningLookup = nil
             if case .cleared(let oldest) = lookup {
                 return end(watcher) { watcher.isStarted ? $0.ended() : $0.cleared(oldest: oldest, index: now) }
@@ -102,7 +95,7 @@ package final class V2Watches: ReplicaComponent {
 
     func handleRejectedLookup(_ token: WatchToken, _ path: TreePath) {
         queue.submit { [self] in
-            guard let watcher = watchers[token.number] else { return endWithdrawnLookup(of: path) }
+            guard let watcher = watchers[token.number] else { return stateQueue.unwatch(path) }
             watcher.runningLookup = nil
             end(watcher) { watcher.isStarted ? $0.ended() : $0.unavailable(.overloaded) }
         }
