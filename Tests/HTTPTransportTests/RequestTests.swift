@@ -158,6 +158,12 @@ struct RequestTests {
         #expect(try roundTrip("GET /a HTTP/1.1\r\nHost: x\r\nA: \(value)\r\n\r\n").hasSuffix("get /a none 0"))
     }
 
+    @Test func proxyConnectionDoesNotKeepHTTP10Open() throws {
+        let client = try server.client()
+        client.send("GET /a HTTP/1.0\r\nProxy-Connection: Keep-Alive\r\n\r\n")
+        #expect(try client.receiveAll().hasSuffix("get /a none 0"))
+    }
+
     /// Java's client and `curl --http2` ask for this upgrade.
     @Test func connectionServesFurtherRequestsAfterADeclinedUpgrade() throws {
         let client = try server.client()

@@ -39,7 +39,8 @@ final class RequestDecoder: ChannelInboundHandler {
     private let maxHeadBytes: Int
     private var limits = NIOHTTPDecoderLimitConfiguration()
     private var state = State.head(searchedBytes: 0)
-    private var decoder: HTTPRequestDecoder?
+    /// Nil between requests.
+    private(set) var decoder: HTTPRequestDecoder?
     private let parts = WorkQueue<HTTPServerRequestPart>()
     /// Other events come from the connection, and are for the handlers of an upgraded protocol.
     private var isDecoding = false
@@ -74,6 +75,19 @@ final class RequestDecoder: ChannelInboundHandler {
     ///
     /// - Parameter context: That of the connection.
     func next(from input: inout ByteBuffer, context: ChannelHandlerContext) throws(HTTPRequestError) -> Part? {
+        do {
+            return try decodePart(from: &input, context)
+        } catch {
+            // The decoder still has the fields before the error. The memory budget does not see them, and the
+            // connection lingers.
+            endRequest(context)
+            throw error
+        }
+    }
+
+    private func decodePart(from input: inout ByteBuffer, _ context: ChannelHandlerContext) throws(HTTPRequestError)
+        -> Part?
+    {
         while true {
             switch parts.popFirst() {
             case .body(let bytes): return .body(bytes)

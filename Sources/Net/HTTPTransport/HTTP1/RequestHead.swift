@@ -15,7 +15,9 @@ struct RequestHead {
         let fields: HTTPFieldList = head.headers.map { ($0.name, Self.withoutTrailingBlanks($0.value)) }
         request = HTTPRequest(method: method, target: head.uri, fields: fields)
         isHTTP10 = head.version.minor == 0
-        isKeepAlive = head.isKeepAlive
+        // NIOHTTP1 takes `Proxy-Connection` for `Connection`. An HTTP/1.0 proxy that passes it on waits for the close.
+        let isFromOldProxy = head.version.minor == 0 && head.headers.contains(name: "proxy-connection")
+        isKeepAlive = head.isKeepAlive && !isFromOldProxy
         var hostCount = 0
         for (name, value) in fields {
             if name.equalsIgnoringCase("host") {

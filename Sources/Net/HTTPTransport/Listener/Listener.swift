@@ -50,7 +50,7 @@ package final class Listener {
     private(set) var date = ""
 
     private var start = NIODeadline.now()
-    private var connections = ConnectionList<HTTP1Connection>()
+    private(set) var connections = ConnectionList<HTTP1Connection>()
     /// On a port with two protocols: connections that wait for their first bytes, and connections of the secondary
     /// protocol.
     private var sniffedConnections = ConnectionList<ProtocolSniffer>()
