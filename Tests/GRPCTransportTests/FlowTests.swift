@@ -190,6 +190,34 @@ struct FlowTests {
         #expect(TestClient.response(try client.frames(), stream: 2501).text == "served")
     }
 
+    @Test(arguments: [1, 2, 7, 10, 1000])
+    func resetOfAStreamThatWasNeverOpenedIsIgnored(bytesPerRead: Int) throws {
+        let client = try TestClient()
+        let cancel: [UInt8] = [0, 0, 0, 8]
+        // The same bytes inside a message must stay as they are.
+        let message = TestClient.message(TestClient.frame(3, 0, 7, cancel))
+        let frames: [[UInt8]] = [
+            TestClient.frame(3, 0, 3, cancel), TestClient.frame(1, 4, 1, TestClient.headerBlock("/t/Hold")),
+            TestClient.frame(3, 0, 1, cancel), TestClient.frame(1, 4, 5, TestClient.headerBlock("/t/Echo")),
+            TestClient.frame(0, 1, 5, message),
+        ]
+        let bytes = Array(frames.joined())
+        for start in stride(from: 0, to: bytes.count, by: bytesPerRead) {
+            try client.send(raw: Array(bytes[start...].prefix(bytesPerRead)))
+        }
+        #expect(try client.frames().first { $0.type == 0 }?.payload == message)
+        #expect(client.responder.endedCount == 1 && client.channel.isActive)
+    }
+
+    /// By default, nghttp2 1.52 keeps them for as long as the connection lasts.
+    @Test func closedStreamIsForgotten() throws {
+        let client = try TestClient()
+        try client.call("/t/Echo", "x", stream: 1)
+        try client.call("/t/Hold", "x", stream: 3)
+        let session = try #require(client.responder.held.first).stream.connection.session
+        #expect(!session.remembers(1) && session.remembers(3))
+    }
+
     @Test("A cancelled call counts against the limit while the responder holds it")
     func cancelledCallCountsWhileResponderHoldsIt() throws {
         var limits = GRPCLimits()

@@ -66,6 +66,18 @@ struct PlainRequestTests {
         #expect(frames.last == TestFrame(type: 3, flags: 0, stream: 1, payload: [0, 0, 0, 0]))
     }
 
+    /// By default, nghttp2 drops a header block above 64 KiB.
+    @Test func responseMayHaveLongFields() throws {
+        let client = try TestClient(http: http)
+        try client.send(1, 5, 1, Self.head("GET", "/hold"))
+        _ = try client.frames()
+        try #require(http.held.first).respond(.ok, nil, fields: [("Location", String(repeating: "X", count: 100_000))])
+        client.channel.embeddedEventLoop.run()
+        var sentBytes = 0
+        while let bytes = try client.channel.readOutbound(as: ByteBuffer.self) { sentBytes += bytes.readableBytes }
+        #expect(sentBytes > 100_000)
+    }
+
     @Test func smugglingAttemptIsResetBeforeResponder() throws {
         let client = try TestClient(http: http)
         let fields = [

@@ -75,6 +75,14 @@ struct RequestHeaderTests {
         #expect(try client.frames().map(\.payload) == (isServed ? [] : [Self.protocolError]))
     }
 
+    /// By default, nghttp2 would end the connection at the ninth.
+    @Test func headersMayComeInManyFrames() throws {
+        let client = try TestClient()
+        try client.send(1, 0, 1, TestClient.headerBlock("/t/Hold"))
+        for number in 1...64 { try client.send(9, number == 64 ? 4 : 0, 1, Self.longField("x", bytes: 900)) }
+        #expect(client.responder.held.count == 1)
+    }
+
     @Test func invalidHPACKEndsTheConnection() throws {
         let client = try TestClient()
         try client.send(1, 4, 1, [0xbe])

@@ -82,7 +82,7 @@ final class HTTP2Session {
     /// Streams take turns frame by frame. Left to itself, a newer nghttp2 would finish an older stream's data first.
     private var nextRound: [StreamID] = []
 
-    private static let frameHeaderBytes = 9
+    static let frameHeaderBytes = 9
 
     /// A server expects input after the client's preface, which `ProtocolSniffer` has consumed.
     init(_ role: Role, _ settings: Settings) {
@@ -178,6 +178,9 @@ final class HTTP2Session {
 
     /// Whether a DATA frame of the stream is still to be sent. Even an empty one waits for an open window.
     func isSendingData(on stream: StreamID) -> Bool { queues[stream] != nil }
+
+    /// Whether the library keeps any state of the stream.
+    func remembers(_ stream: StreamID) -> Bool { nghttp2_session_find_stream(session, stream) != nil }
 
     /// Ends the stream at once. Its unsent frames are dropped.
     func reset(_ stream: StreamID, _ code: HTTP2ErrorCode) {
@@ -353,6 +356,12 @@ extension HTTP2Session {
         for name in ["nghttp2_option_set_stream_reset_rate_limit", "nghttp2_option_set_glitch_rate_limit"] {
             guard let function = dlsym(nil, name) else { continue }
             unsafeBitCast(function, to: SetRateLimit.self)(options, UInt64(UInt32.max), UInt64(UInt32.max))
+        }
+        // The default of 8 is too few for long headers in small frames. It also counts each read that ends in the
+        // header of such a frame.
+        typealias SetLimit = @convention(c) (OpaquePointer, Int) -> Void
+        if let function = dlsym(nil, "nghttp2_option_set_max_continuations") {
+            unsafeBitCast(function, to: SetLimit.self)(options, 128)
         }
         return options
     }

@@ -47,6 +47,7 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
     private var lastProcessedStream: StreamID = 0
     private var lastInput = NIODeadline.distantPast
     private var pings: PingTracker
+    private var resetFilter = EarlyResetFilter()
     /// Whether the connection sends even while the server is not serving.
     private var isExempt = false
     private var nextFlush = Flush.none
@@ -115,6 +116,7 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
         pings.recordInput()
         if isWritable { account.recordTransfer(bytes.readableBytes) }
         nextFlush = .afterRead
+        resetFilter.apply(to: &bytes)
         while !isClosing, let slice = bytes.readSlice(length: min(bytes.readableBytes, Self.maxSliceBytes)),
             slice.readableBytes > 0
         {
