@@ -9,6 +9,12 @@ struct ReadIndexTests {
         return harness
     }
 
+    private func leaderOfFive() -> RaftHarness {
+        var harness = RaftHarness(voters: [1, 2, 3, 4, 5])
+        harness.becomeLeader(with: [2, 3, 4, 5])
+        return harness
+    }
+
     private func follower() -> RaftHarness {
         var harness = RaftHarness(term: 1, commit: 1, log: log([1]))
         harness.receive(2, 1, .heartbeat(round: 1, commit: 1))
@@ -23,7 +29,7 @@ struct ReadIndexTests {
         #expect(output.readsReleased.map(\.context) == [5] && output.readsReleased.map(\.index) == [1])
     }
 
-    @Test("Waiting reads share a round, and reads that arrive during it share the next")
+    @Test("Waiting reads share a round, and reads that arrive in its first millisecond share the next")
     func waitingReadsShareOneHeartbeatRound() {
         var harness = leader()
         harness.step(.readRequested(context: 1))
@@ -39,16 +45,77 @@ struct ReadIndexTests {
         #expect(harness.receive(3, 1, .heartbeatReply(round: 2)).readsReleased.map(\.context) == [2, 3, 4])
     }
 
+    @Test("A read starts its own round while an earlier one is unanswered, and only that round confirms it")
+    func roundsOverlap() {
+        var harness = leader()
+        harness.step(.readRequested(context: 1))
+        harness.step(.readRequested(context: 2))
+        #expect(harness.core.wakeUp == harness.now + 1)
+        #expect(harness.sleep().sent(to: 2) == [.heartbeat(round: 2, commit: 1)])
+        #expect(harness.step(.readRequested(context: 3), after: 1).sent(to: 2) == [.heartbeat(round: 3, commit: 1)])
+        #expect(harness.receive(2, 1, .heartbeatReply(round: 1)).readsReleased.map(\.context) == [1])
+        #expect(harness.receive(3, 1, .heartbeatReply(round: 3)).readsReleased.map(\.context) == [2, 3])
+    }
+
+    @Test("Rounds become rarer while none is answered", arguments: [true, false])
+    func unansweredRoundsSlowDown(isLeader: Bool) {
+        var harness = isLeader ? leader() : follower()
+        let sent = (0..<UInt64(1800)).map { harness.step(.readRequested(context: $0), after: $0 % 2).sent(to: 2).count }
+        #expect(sent.prefix(39).reduce(0, +) == 20, "one in each millisecond")
+        #expect((3...4).contains(sent.suffix(200).reduce(0, +)), "in the last 100 ms")
+    }
+
+    @Test("A reply to a follower's request also answers its earlier requests, but no later one")
+    func replyAnswersEarlierRequests() {
+        var harness = follower()
+        let sent = (1...UInt64(3)).flatMap { harness.step(.readRequested(context: $0), after: 1).sent(to: 2) }
+        guard sent.count == 3, case .readIndex(let second) = sent[1] else {
+            Issue.record("the requests are \(sent)")
+            return
+        }
+        let output = harness.receive(2, 1, .readIndexReply(context: second, index: 9))
+        #expect(output.readsReleased.map(\.context) == [1, 2])
+    }
+
+    @Test("With three voters, a follower's request is answered at once, and confirms no other read")
+    func votersRequestConfirmsOnlyItself() {
+        var harness = leader()
+        harness.step(.readRequested(context: 1))
+        let output = harness.receive(2, 1, .readIndex(context: 7), after: 5)
+        #expect(output.send.map(\.body) == [.readIndexReply(context: 7, index: 1)] && output.readsReleased.isEmpty)
+        let renewal = harness.step(.leadershipCheckRequested(context: 2, confirmedBy: 3))
+        #expect(renewal.send.isEmpty && renewal.readsReleased.map(\.context) == [2])
+    }
+
+    @Test("The request of a learner or a stranger needs a voter's reply", arguments: [4, 9] as [MemberID])
+    func requestOfNonVoterConfirmsNothing(member: MemberID) {
+        var harness = RaftHarness(learners: [4])
+        harness.becomeLeader(with: [2, 3])
+        let reply = Message.Body.readIndexReply(context: 7, index: 1)
+        #expect(!harness.receive(member, 1, .readIndex(context: 7)).sent(to: member).contains(reply))
+        #expect(!harness.receive(member, 1, .heartbeatReply(round: 1)).sent(to: member).contains(reply))
+        #expect(harness.receive(2, 1, .heartbeatReply(round: 1)).sent(to: member) == [reply])
+    }
+
+    @Test("With five voters, a follower's request needs the reply of one other follower")
+    func requesterCountsOnce() {
+        var harness = leaderOfFive()
+        #expect(harness.receive(2, 1, .readIndex(context: 7)).sent(to: 2) == [.heartbeat(round: 1, commit: 1)])
+        #expect(harness.receive(2, 1, .heartbeatReply(round: 1)).send.isEmpty)
+        #expect(harness.receive(3, 1, .heartbeatReply(round: 1)).sent(to: 2) == [.readIndexReply(context: 7, index: 1)])
+    }
+
     @Test("Known Raft bug: duplicate ReadIndex contexts from different members are different reads")
     func sameContextFromDifferentMembersIsDistinct() {
-        var harness = leader()
+        var harness = leaderOfFive()
         harness.step(.readRequested(context: 7))
         harness.receive(2, 1, .readIndex(context: 7))
         harness.receive(3, 1, .readIndex(context: 7))
-        let first = harness.receive(2, 1, .heartbeatReply(round: 1))
+        harness.receive(4, 1, .heartbeatReply(round: 1))
+        let first = harness.receive(5, 1, .heartbeatReply(round: 1))
         #expect(first.readsReleased.count == 1)
         #expect(!first.send.contains { $0.body == .readIndexReply(context: 7, index: 1) })
-        let second = harness.receive(2, 1, .heartbeatReply(round: 2))
+        let second = harness.receive(4, 1, .heartbeatReply(round: 2))
         #expect(second.readsReleased.isEmpty)
         #expect(second.sent(to: 2) == [.readIndexReply(context: 7, index: 1)])
         #expect(second.sent(to: 3) == [.readIndexReply(context: 7, index: 1)])
@@ -156,7 +223,7 @@ struct ReadIndexTests {
 
     @Test("A leader that steps down fails its own reads and tells its peers to retry")
     func deposedLeaderFailsLocalAndForwardedReads() {
-        var harness = leader()
+        var harness = leaderOfFive()
         harness.step(.readRequested(context: 1))
         harness.receive(2, 1, .readIndex(context: 8))
         let output = harness.receive(3, 2, .heartbeat(round: 1, commit: 0))

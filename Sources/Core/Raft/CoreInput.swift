@@ -12,6 +12,9 @@ package enum CoreInput: Sendable {
     case applied(Index)
     /// Starts a ReadIndex request for a linearizable read. `context` is the caller's identifier for the read.
     case readRequested(context: UInt64)
+    /// Like `readRequested`, but only confirms that this member leads, and fails if it does not. `confirmedBy` is the
+    /// peer whose request, sent in the current term, is the reason for the check; otherwise `.none`.
+    case leadershipCheckRequested(context: UInt64, confirmedBy: MemberID)
     /// The connection to this member was lost, along with the messages in flight on it.
     case linkLost(MemberID)
     /// The caller did not send this member the entries from this index on, because too many bytes are in flight or the

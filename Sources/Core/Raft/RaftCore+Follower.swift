@@ -86,17 +86,15 @@ extension RaftCore {
         forgetLeader(into: &output)
         leader = newLeader
         leaderMatch = commit
-        forwardReads(into: &output)
     }
 
     /// Forgets the current leader and fails the reads that were forwarded to it.
     mutating func forgetLeader(into output: inout CoreOutput) {
+        guard role != .leader else { return }
         failForwardedReads(into: &output)
-        if role != .leader {
-            leader = .none
-            leaderMatch = commit
-            announcedCommit = 0
-        }
+        leader = .none
+        leaderMatch = commit
+        announcedCommit = 0
     }
 
     /// Handles contact from the leader of the current term. Returns false if `member` cannot be the leader, because a

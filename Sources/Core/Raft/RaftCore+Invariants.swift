@@ -17,6 +17,7 @@ extension RaftCore {
         precondition(
             votes == nil || vote == id && leader == .none, "raft: votes count only until the term has a leader")
         precondition(installing == nil || role == .follower, "raft: only a follower installs a snapshot")
+        precondition(leader != .none || reads.inFlight.isEmpty, "raft: a round of reads ends with its leader")
         assert(checkExpensiveInvariants())
     }
 

@@ -145,7 +145,7 @@ extension RaftCore {
     }
 
     /// Ends a leader's step: sends the new commit index to the peers that were sent the entries, which need not wait
-    /// for their own disks to apply them (round 0 needs no reply), and starts pending reads.
+    /// for their own disks to apply them (round 0 needs no reply).
     mutating func finishLeaderStep(into output: inout CoreOutput) {
         for slot in peers.indices {
             let peerCommit = min(
@@ -154,7 +154,6 @@ extension RaftCore {
             peers[slot].sentCommit = peerCommit
             send(.heartbeat(round: 0, commit: peerCommit), to: peers[slot].id, into: &output)
         }
-        startReadRound(into: &output)
         // A removed leader leads until its removal is committed (thesis §4.2.2). The most up-to-date voter then
         // campaigns immediately.
         guard configurations.count == 1, !configuration.voters.contains(id) else { return }

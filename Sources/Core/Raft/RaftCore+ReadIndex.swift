@@ -1,150 +1,137 @@
-/// A linearizable read that is waiting for its read index.
-struct PendingRead: Sendable {
-    /// The local member or a peer. Numbers are unique only per requester.
-    var requester: MemberID
-    var number: UInt64
-    var deadline: UInt64
-}
-
-/// Reads that were forwarded to the leader in one ReadIndex message.
-struct ForwardedReads: Sendable {
-    var number: UInt64
-    var contexts: [UInt64]
-    var deadline: UInt64
-    /// The earliest time at which the request may be resent.
-    var retryAt: UInt64
-}
-
-/// ReadIndex: linearizable reads without a log write (thesis §6.4). The read index is the leader's commit index,
-/// confirmed by a heartbeat round that started after the request arrived.
+/// ReadIndex: linearizable reads without a log write (thesis §6.4). The leader gives a read its index once it knows
+/// that a quorum still had its term after the read began. See "Linearizable reads" in docs/architecture/raft.md.
 ///
 /// A read fails after an election timeout, and its caller starts it again. That discards the replies that are on their
 /// way, so on a congested link no attempt would ever finish. The timeout therefore counts from the last sign that a
 /// reply can still come.
 extension RaftCore {
+    private var readDeadline: UInt64 { now + settings.electionMilliseconds }
+
     /// Handles a read from the local caller.
     mutating func requestRead(_ context: UInt64, into output: inout CoreOutput) {
-        waitingReads.append(PendingRead(requester: id, number: context, deadline: now + settings.electionMilliseconds))
-        // The leader starts its reads at the end of the step.
-        if role != .leader { forwardReads(into: &output) }
+        admit(PendingRead(requester: id, number: context, deadline: readDeadline), into: &output)
     }
 
-    /// Handles a read forwarded by a peer.
+    /// Handles a read that a peer has forwarded in the current term.
     mutating func requestRead(_ number: UInt64, from member: MemberID, into output: inout CoreOutput) {
-        guard role == .leader else {
-            return send(.readIndexReply(context: number, index: nil), to: member, into: &output)
-        }
-        waitingReads.append(
-            PendingRead(requester: member, number: number, deadline: now + settings.electionMilliseconds))
+        let read = PendingRead(requester: member, number: number, confirmedBy: member, deadline: readDeadline)
+        if role == .leader { admit(read, into: &output) } else { answer(read, with: nil, into: &output) }
     }
 
-    // MARK: Leader
-
-    /// Starts one heartbeat round for all waiting reads. Reads that arrive during a round share the next one. The
-    /// leader knows the true commit index only after it has committed an entry of its own term.
-    mutating func startReadRound(into output: inout CoreOutput) {
-        guard !waitingReads.isEmpty, readsInRound.isEmpty, commit >= firstIndexOfTerm else { return }
-        swap(&waitingReads, &readsInRound)
-        readIndex = commit
-        if isSingleVoter { return releaseReads(into: &output) }
-        sendHeartbeats(into: &output)
-        readRound = round
+    mutating func checkLeadership(_ context: UInt64, confirmedBy member: MemberID, into output: inout CoreOutput) {
+        let check = PendingRead(requester: id, number: context, confirmedBy: member, deadline: readDeadline)
+        if role == .leader { admit(check, into: &output) } else { answer(check, with: nil, into: &output) }
     }
 
-    mutating func confirmReads(into output: inout CoreOutput) {
-        guard !readsInRound.isEmpty else { return }
-        var acknowledgements = configuration.voters.contains(id) ? 1 : 0
-        for peer in peers where peer.isVoter && peer.round >= readRound { acknowledgements += 1 }
-        if acknowledgements >= configuration.quorum { return releaseReads(into: &output) }
-        for slot in readsInRound.indices { readsInRound[slot].deadline = now + settings.electionMilliseconds }
-    }
-
-    private mutating func releaseReads(into output: inout CoreOutput) {
-        for read in readsInRound {
-            if read.requester == id {
-                output.readsReleased.append((read.number, readIndex))
-            } else {
-                send(.readIndexReply(context: read.number, index: readIndex), to: read.requester, into: &output)
-            }
-        }
-        readsInRound.removeAll(keepingCapacity: true)
-    }
-
-    mutating func failLeaderReads(into output: inout CoreOutput) {
-        for read in readsInRound { fail(read, into: &output) }
-        for read in waitingReads { fail(read, into: &output) }
-        readsInRound.removeAll()
-        waitingReads.removeAll()
-    }
-
-    private func fail(_ read: PendingRead, into output: inout CoreOutput) {
-        if read.requester == id {
-            output.readsFailed.append(read.number)
+    private mutating func admit(_ read: PendingRead, into output: inout CoreOutput) {
+        if knowsReadIndex, isTermConfirmed(since: round + 1, alsoBy: read.confirmedBy) {
+            answer(read, with: commit, into: &output)
         } else {
-            send(.readIndexReply(context: read.number, index: nil), to: read.requester, into: &output)
+            reads.waiting.append(read)
         }
     }
 
-    // MARK: Follower
-
-    /// Forwards all waiting reads to the leader, unless a request is already in flight. Request numbers start at a
-    /// random value in each incarnation, because a reply to a request from before a restart would carry a stale index.
-    mutating func forwardReads(into output: inout CoreOutput) {
-        guard role == .follower, leader != .none, forwardedReads == nil, !waitingReads.isEmpty else { return }
-        nextReadNumber &+= 1
-        forwardedReads = ForwardedReads(
-            number: nextReadNumber, contexts: waitingReads.map(\.number), deadline: now + settings.electionMilliseconds,
-            retryAt: now + 2 * settings.heartbeatMilliseconds)
-        waitingReads.removeAll(keepingCapacity: true)
-        send(.readIndex(context: nextReadNumber), to: leader, into: &output)
-    }
-
-    mutating func handleReadIndexReply(_ member: MemberID, number: UInt64, index: Index?, into output: inout CoreOutput)
-    {
-        guard member == leader, let reads = forwardedReads, reads.number == number else { return }
-        // The sender is no longer the leader, and the new leader is unknown.
-        guard let index, index.value < Limits.maxTermOrIndex else { return forgetLeader(into: &output) }
-        forwardedReads = nil
-        for context in reads.contexts { output.readsReleased.append((context, index)) }
-        forwardReads(into: &output)
-    }
-
-    /// Resends the request if the leader is active but the reply is overdue. The request or the reply may have been
-    /// lost.
-    mutating func retryForwardedReads(into output: inout CoreOutput) {
-        guard let reads = forwardedReads, now >= reads.retryAt else { return }
-        forwardedReads?.deadline = now + settings.electionMilliseconds
-        forwardedReads?.retryAt = now + 2 * settings.heartbeatMilliseconds
-        send(.readIndex(context: reads.number), to: leader, into: &output)
-    }
-
-    mutating func failForwardedReads(into output: inout CoreOutput) {
-        guard let reads = forwardedReads else { return }
-        forwardedReads = nil
-        output.readsFailed += reads.contexts
-    }
-
-    // MARK: Timeouts
-
-    mutating func expireReads(into output: inout CoreOutput) {
-        if let reads = forwardedReads, now >= reads.deadline {
-            failForwardedReads(into: &output)
-            forwardReads(into: &output)
+    /// - Parameter index: Nil fails the read.
+    private func answer(_ read: PendingRead, with index: Index?, into output: inout CoreOutput) {
+        if read.requester != id {
+            send(.readIndexReply(context: read.number, index: index), to: read.requester, into: &output)
+        } else if let index {
+            output.readsReleased.append((read.number, index))
+        } else {
+            output.readsFailed.append(read.number)
         }
-        RaftCore.expire(&readsInRound, of: id, now: now, into: &output)
-        RaftCore.expire(&waitingReads, of: id, now: now, into: &output)
+    }
+
+    /// The time for the next round, or nil if none can start.
+    var nextReadRound: UInt64? { knowsReadIndex || role == .follower && leader != .none ? reads.nextStart : nil }
+
+    /// Starts one round for all waiting reads, if it is time. Called at the end of each step.
+    mutating func startReadRound(into output: inout CoreOutput) {
+        guard let start = nextReadRound, start <= now else { return }
+        guard role == .leader else { return forwardReads(into: &output) }
+        sendHeartbeats(into: &output)
+        reads.start(round, index: commit, at: now, timeout: settings.electionMilliseconds)
+        if isSingleVoter { confirmReads(into: &output) }
     }
 
     /// Peers' reads expire without a reply. A peer has its own deadline, and would interpret a failure as loss of
     /// leadership.
-    private static func expire(
-        _ reads: inout [PendingRead], of id: MemberID, now: UInt64, into output: inout CoreOutput
-    ) {
-        var count = 0
-        while count < reads.count, now >= reads[count].deadline {
-            if reads[count].requester == id { output.readsFailed.append(reads[count].number) }
-            count += 1
+    mutating func expireReads(into output: inout CoreOutput) {
+        for read in reads.takeExpired(at: now) where read.requester == id { answer(read, with: nil, into: &output) }
+    }
+
+    // MARK: Leader
+
+    /// A leader knows what is committed only after it has committed an entry of its own term.
+    private var knowsReadIndex: Bool { role == .leader && commit >= firstIndexOfTerm }
+
+    /// Whether this member, `other`, and the peers that have answered this round or a later one include a quorum.
+    private func isTermConfirmed(since firstRound: UInt64, alsoBy other: MemberID) -> Bool {
+        var count = configuration.voters.contains(id) ? 1 : 0
+        for peer in peers where peer.isVoter && (peer.round >= firstRound || peer.id == other) { count += 1 }
+        return count >= configuration.quorum
+    }
+
+    /// Releases the reads that the replies to heartbeats have confirmed.
+    mutating func confirmReads(into output: inout CoreOutput) {
+        reads.deadline = readDeadline
+        let latestAnswered = isSingleVoter ? round : peers.reduce(0) { max($0, $1.round) }
+        for slot in reads.inFlight.indices {
+            let pending = reads.inFlight[slot]
+            if pending.number > latestAnswered { break }
+            reads.inFlight[slot].reads = []
+            for read in pending.reads {
+                if isTermConfirmed(since: pending.number, alsoBy: read.confirmedBy) {
+                    answer(read, with: pending.index, into: &output)
+                } else {
+                    reads.inFlight[slot].reads.append(read)
+                }
+            }
         }
-        if count > 0 { reads.removeFirst(count) }
+        while reads.inFlight.first?.reads.isEmpty == true { reads.inFlight.removeFirst() }
+    }
+
+    mutating func failLeaderReads(into output: inout CoreOutput) {
+        let failed = reads.takeInFlight() + exchange(&reads.waiting, with: [])
+        for read in failed { answer(read, with: nil, into: &output) }
+    }
+
+    // MARK: Follower
+
+    /// Request numbers start at a random value in each incarnation, because a reply to a request from before a restart
+    /// would carry a stale index.
+    private mutating func forwardReads(into output: inout CoreOutput) {
+        lastReadNumber &+= 1
+        reads.start(lastReadNumber, at: now, timeout: settings.electionMilliseconds)
+        sendReadRequest(into: &output)
+    }
+
+    private mutating func sendReadRequest(into output: inout CoreOutput) {
+        readRetryTime = now + 2 * settings.heartbeatMilliseconds
+        send(.readIndex(context: lastReadNumber), to: leader, into: &output)
+    }
+
+    /// A reply also answers all earlier requests, because their reads began before this one was sent.
+    mutating func handleReadIndexReply(_ member: MemberID, number: UInt64, index: Index?, into output: inout CoreOutput)
+    {
+        guard member == leader, let last = reads.inFlight.firstIndex(where: { $0.number == number }) else { return }
+        // The sender is no longer the leader, and the new leader is unknown.
+        guard let index, index.value < Limits.maxTermOrIndex else { return forgetLeader(into: &output) }
+        reads.deadline = readDeadline
+        for _ in 0...last {
+            for read in reads.inFlight.removeFirst().reads { answer(read, with: index, into: &output) }
+        }
+    }
+
+    /// Resends the latest request if the leader is active but the reply is overdue. The request or the reply may have
+    /// been lost.
+    mutating func retryForwardedReads(into output: inout CoreOutput) {
+        reads.deadline = readDeadline
+        if !reads.inFlight.isEmpty, now >= readRetryTime { sendReadRequest(into: &output) }
+    }
+
+    mutating func failForwardedReads(into output: inout CoreOutput) {
+        assert(role != .leader, "raft: a leader's rounds are heartbeats")
+        for read in reads.takeInFlight() { answer(read, with: nil, into: &output) }
     }
 }

@@ -90,12 +90,10 @@ package struct RaftCore: Sendable {
     var matches: [Index] = []
 
     // Linearizable reads.
-    var waitingReads: [PendingRead] = []
-    var readsInRound: [PendingRead] = []
-    var readRound: UInt64 = 0
-    var readIndex: Index = 0
-    var forwardedReads: ForwardedReads?
-    var nextReadNumber: UInt64
+    var reads = ReadRounds()
+    /// The number of this member's latest ReadIndex request, and the earliest time at which it may be resent.
+    var lastReadNumber: UInt64
+    var readRetryTime: UInt64 = 0
 
     /// Creates a member from its persisted state. All of `log` must be durable.
     ///
@@ -128,7 +126,7 @@ package struct RaftCore: Sendable {
         self.leaderMatch = commit
         self.configurations = [(log.compacted.index, configuration)]
         self.changes = []
-        self.nextReadNumber = generator.next()
+        self.lastReadNumber = generator.next()
         for (index, change) in changes where index > log.compacted.index && index <= log.last.index {
             applyChange(change, at: index)
         }
@@ -159,9 +157,7 @@ package struct RaftCore: Sendable {
         } else if isPromotable || leader != .none {
             time = electionDeadline
         }
-        if let read = readsInRound.first { time = min(time, read.deadline) }
-        if let read = waitingReads.first { time = min(time, read.deadline) }
-        if let forwardedReads { time = min(time, forwardedReads.deadline) }
+        time = min(time, reads.nextExpiry, nextReadRound ?? .max)
         return time == .max ? nil : time
     }
 
@@ -178,6 +174,8 @@ package struct RaftCore: Sendable {
         case .persisted(let ticket): handlePersisted(ticket, into: &output)
         case .applied(let index): handleApplied(index)
         case .readRequested(let context): requestRead(context, into: &output)
+        case .leadershipCheckRequested(let context, let member):
+            checkLeadership(context, confirmedBy: member, into: &output)
         case .held(let member, let index): holdAppends(member, from: index)
         case .sent(let member, let previous, let end):
             handleHeldSent(to: member, after: previous, upTo: end, into: &output)

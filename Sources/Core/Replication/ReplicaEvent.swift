@@ -30,8 +30,8 @@ package enum ReplicaEvent: Sendable {
     case readRequested(UInt64)
     /// Confirms leadership with a quorum, and waits until the index is committed but not until it is applied. Checks
     /// share their numbers and result fields with reads. A check fails if this member is not the leader or no quorum
-    /// responds in time.
-    case leadershipCheckRequested(UInt64, committed: Index)
+    /// responds in time. `confirmedBy` is as in `CoreInput.leadershipCheckRequested`.
+    case leadershipCheckRequested(UInt64, committed: Index, confirmedBy: MemberID = .none)
     /// No client is waiting for these reads any more.
     case readsAbandoned([UInt64])
     /// The result of a `fetch`: the payloads of the append's first entries, or nil if the log does not contain them.

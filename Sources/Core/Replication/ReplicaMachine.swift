@@ -93,10 +93,9 @@ package struct ReplicaMachine: Sendable {
         case .readRequested(let number):
             reads.add(number)
             step(.readRequested(context: number), into: &effects)
-        case .leadershipCheckRequested(let number, let index) where core.role == .leader:
+        case .leadershipCheckRequested(let number, let index, let member):
             leadershipChecks.add(number, committed: index)
-            step(.readRequested(context: number), into: &effects)
-        case .leadershipCheckRequested(let number, _): effects.readsFailed.append(number)
+            step(.leadershipCheckRequested(context: number, confirmedBy: member), into: &effects)
         case .readsAbandoned(let numbers):
             reads.abandon(numbers)
             leadershipChecks.abandon(numbers)

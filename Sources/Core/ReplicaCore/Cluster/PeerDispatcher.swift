@@ -45,8 +45,8 @@ package final class PeerDispatcher: ReplicaComponent {
         case .forward(let from, let to, let term, let number, let payloads):
             forwarded.receive(payloads, number: number, from: from, to: to, term: term)
         case .denied(_, _, let term, let request): forwarded.handleDenial(of: request, in: term)
-        case .leaseRequest(let member, _, _, let number, let lease, let renews):
-            leases.serveRequest(number, lease, renews: renews, to: member)
+        case .leaseRequest(let member, _, let term, let number, let lease, let renews):
+            leases.serveRequest(number, lease, renews: renews, from: member, in: term)
         case .leaseResponse(_, _, _, let number, let response): leases.handleResponse(number, response)
         }
     }

@@ -106,9 +106,16 @@ package final class Leases: ReplicaComponent {
     }
 
     /// Serves a request on the leader. On `.unknown`, the member that received it retries until its deadline.
-    private func serveRequest(_ lease: Int64, renews: Bool, _ completion: @escaping (LeaseLookupResult) -> Void) {
+    ///
+    /// - Parameter member: The peer that has forwarded the request in the current term, or `.none`.
+    private func serveRequest(
+        _ lease: Int64, renews: Bool, confirmedBy member: MemberID = .none,
+        _ completion: @escaping (LeaseLookupResult) -> Void
+    ) {
         guard lessor.isLeading, !disk.isQuarantined else { return completion(.unknown) }
-        if renews, lessor.beginRenewal(lease, at: timers.monotonic) { return confirmRenewal(of: lease, completion) }
+        if renews, lessor.beginRenewal(lease, at: timers.monotonic) {
+            return confirmRenewal(of: lease, confirmedBy: member, completion)
+        }
         // An overdue lease is neither renewed nor gone until its expiry is applied: a leader change can still bring it
         // back.
         if renews, lessor.contains(lease) { return completion(.unknown) }
@@ -125,9 +132,11 @@ package final class Leases: ReplicaComponent {
 
     /// Acknowledges a renewal once a quorum has confirmed the leadership and the reset of the lease's checkpoint, if it
     /// has one, is committed. It does not wait for apply.
-    private func confirmRenewal(of lease: Int64, _ completion: @escaping (LeaseLookupResult) -> Void) {
+    private func confirmRenewal(
+        of lease: Int64, confirmedBy member: MemberID, _ completion: @escaping (LeaseLookupResult) -> Void
+    ) {
         if let reset = lessor.checkpointReset(of: lease, at: timers.monotonic) { append(reset) }
-        reads.confirmLeadership(committed: lessor.resetIndex(of: lease)) { [self] failure in
+        reads.confirmLeadership(committed: lessor.resetIndex(of: lease), confirmedBy: member) { [self] failure in
             work.perform {
                 let committed = failure == nil ? raft.committed : nil
                 let time = lessor.finishRenewal(lease, at: timers.monotonic, committed: committed)
@@ -142,8 +151,8 @@ package final class Leases: ReplicaComponent {
     }
 
     /// Serves a request that another member has forwarded.
-    func serveRequest(_ number: UInt64, _ lease: Int64, renews: Bool, to member: MemberID) {
-        serveRequest(lease, renews: renews) { [self] response in
+    func serveRequest(_ number: UInt64, _ lease: Int64, renews: Bool, from member: MemberID, in term: Term) {
+        serveRequest(lease, renews: renews, confirmedBy: term == raft.term ? member : .none) { [self] response in
             membership.send([.leaseResponse(from: context.id, to: member, term: raft.term, number: number, response)])
         }
     }

@@ -164,11 +164,15 @@ package final class Reads: ReplicaComponent {
 
     /// Completes when a quorum has confirmed that this member is still the leader and `index` is committed. It does not
     /// wait for apply.
-    func confirmLeadership(committed index: Index, completion: @escaping (Unavailable?) -> Void) {
+    ///
+    /// - Parameter member: The peer that has sent the request in the current term, or `.none`.
+    func confirmLeadership(
+        committed index: Index, confirmedBy member: MemberID, completion: @escaping (Unavailable?) -> Void
+    ) {
         if raft.isSingleVoter, raft.isLeading, index <= raft.committed { return completion(nil) }
         let number = newNumber()
         enqueue(number, .barrier(completion))
-        work.perform { raft.step(.leadershipCheckRequested(number, committed: index)) }
+        work.perform { raft.step(.leadershipCheckRequested(number, committed: index, confirmedBy: member)) }
     }
 
     /// Asks the leader for the index that this member must have applied first.
