@@ -24,6 +24,8 @@ struct GoldenMessageTests {
             "heartbeat reply": .heartbeatReply(round: 1), "read index": .readIndex(context: 3),
             "read index reply": .readIndexReply(context: 3, index: 4),
             "no read index": .readIndexReply(context: 3, index: nil),
+            "announcement": .announcement(round: 1, durable: 2),
+            "announcement reply": .announcementReply(round: 1, durable: 2),
             "timeout now": .timeoutNow, "snapshot installed": .snapshotInstalled(position),
         ]
         var messages = bodies.mapValues {

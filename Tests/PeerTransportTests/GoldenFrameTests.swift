@@ -12,7 +12,7 @@ import Testing
 struct GoldenFrameTests {
     private let identity = PeerIdentity(
         cluster: ClusterID(0xc1), member: MemberID(1),
-        program: MemberProgram(release: "1.0.0", etcdVersion: "3.5.0", latestFormat: 1))
+        program: MemberProgram(release: "1.0.0", etcdVersion: "3.5.0", latestFormat: 1, commitsEarly: false))
     private let message = heartbeat(1, from: MemberID(1), to: MemberID(2))
     private let header = SnapshotHeader(
         position: LogPosition(index: 300, term: 2), term: 5,
@@ -29,6 +29,11 @@ struct GoldenFrameTests {
         var imported = Handshake(.messages, from: identity, to: MemberID(2))
         imported.importID = 7
         frames["handshake, imported"] = Frame.wrap(.handshake, imported.encode)
+        var newer = Handshake(.messages, from: identity, to: MemberID(2))
+        newer.program.commitsEarly = true
+        frames["handshake, early commits"] = Frame.wrap(.handshake, newer.encode)
+        let newerReply = HandshakeReply(handshake: newer, rejection: nil)
+        #expect(HandshakeReply(newerReply.frame) == newerReply)
         let reasons = Golden.numbers(of: HandshakeRejection.Reason.self).map { HandshakeRejection.Reason(rawValue: $0) }
         for reason in reasons + [nil] {
             let reply = HandshakeReply(

@@ -130,7 +130,7 @@ struct PeerHandshakeTests {
     func wireFormatMatchesGoldenBytes() {
         let identity = PeerIdentity(
             cluster: ClusterID(0x0102), member: MemberID(1),
-            program: .init(release: "1.0.0", etcdVersion: "3.4.23", latestFormat: 1))
+            program: .init(release: "1.0.0", etcdVersion: "3.4.23", latestFormat: 1, commitsEarly: false))
         let handshake = Handshake(.snapshot, from: identity, to: MemberID(2))
         let handshakeHex =
             "0202" + "0201000000000000" + "0100000000000000" + "0200000000000000" + "06332e342e3233" + "05312e302e3001"

@@ -357,7 +357,7 @@ enum MessageFuzzer {
     }
 
     private static func body(_ generator: inout SeededGenerator) -> Message.Body {
-        switch Int.random(in: 0..<15, using: &generator) {
+        switch Int.random(in: 0..<17, using: &generator) {
         case 0: .preVote(last: position(&generator))
         case 1: .preVoteReply(granted: generator.once(in: 2))
         case 2: .vote(last: position(&generator), isTransfer: generator.once(in: 2))
@@ -369,6 +369,8 @@ enum MessageFuzzer {
         case 11: .heartbeatReply(round: number(&generator))
         case 12: .readIndexReply(context: number(&generator), index: Index(number(&generator)))
         case 13: .timeoutNow
+        case 14: .announcement(round: number(&generator), durable: Index(number(&generator)))
+        case 15: .announcementReply(round: number(&generator), durable: Index(number(&generator)))
         default:
             generator.once(in: 2) ? .snapshotInstalled(position(&generator)) : .readIndex(context: number(&generator))
         }

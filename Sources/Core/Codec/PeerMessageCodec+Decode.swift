@@ -49,7 +49,7 @@ extension PeerMessageCodec {
             guard let (body, payloads) = readAppend(from: &reader) else { return nil }
             return .raft(Message(from: from, to: to, term: term, body: body), payloads: payloads)
         case .preVote, .preVoteReply, .vote, .voteReply, .appendAccepted, .appendRejected, .heartbeat, .heartbeatReply,
-            .readIndex, .readIndexReply, .timeoutNow, .snapshotInstalled:
+            .readIndex, .readIndexReply, .timeoutNow, .snapshotInstalled, .announcement, .announcementReply:
             guard let body = readBody(of: kind, from: &reader) else { return nil }
             return .raft(Message(from: from, to: to, term: term, body: body), payloads: [])
         }
@@ -72,6 +72,12 @@ extension PeerMessageCodec {
             guard let round = reader.readVarint(), let commit = reader.readVarint() else { return nil }
             return .heartbeat(round: round, commit: Index(commit))
         case .heartbeatReply: return reader.readVarint().map { .heartbeatReply(round: $0) }
+        case .announcement:
+            guard let round = reader.readVarint(), let durable = reader.readVarint() else { return nil }
+            return .announcement(round: round, durable: Index(durable))
+        case .announcementReply:
+            guard let round = reader.readVarint(), let durable = reader.readVarint() else { return nil }
+            return .announcementReply(round: round, durable: Index(durable))
         case .readIndex: return reader.readWord().map { .readIndex(context: $0) }
         case .readIndexReply:
             guard let context = reader.readWord(), let hasIndex = reader.readBool() else { return nil }

@@ -26,6 +26,8 @@ package enum PeerMessageCodec {
         case readIndexReply = 11
         case timeoutNow = 12
         case snapshotInstalled = 13
+        case announcement = 14
+        case announcementReply = 15
         case forward = 32
         case forwarded = 33
         case denied = 35
@@ -161,6 +163,14 @@ package enum PeerMessageCodec {
         case .heartbeatReply(let round):
             begin(.heartbeatReply)
             writer.writeVarint(round)
+        case .announcement(let round, let durable):
+            begin(.announcement)
+            writer.writeVarint(round)
+            writer.writeVarint(durable.value)
+        case .announcementReply(let round, let durable):
+            begin(.announcementReply)
+            writer.writeVarint(round)
+            writer.writeVarint(durable.value)
         case .readIndex(let context):
             begin(.readIndex)
             writer.write(context)

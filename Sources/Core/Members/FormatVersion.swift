@@ -19,10 +19,15 @@ package struct MemberProgram: Equatable, Sendable {
     /// The etcd release that it follows, such as `3.7.1`.
     package var etcdVersion: String
     package var latestFormat: Int
+    /// Whether it knows the messages for early commits, as all releases from 1.2 on do.
+    package var commitsEarly: Bool
 
-    package init(release: String = "", etcdVersion: String, latestFormat: Int = FormatVersion.latest) {
+    package init(
+        release: String = "", etcdVersion: String, latestFormat: Int = FormatVersion.latest, commitsEarly: Bool = true
+    ) {
         self.release = release
         self.etcdVersion = etcdVersion
         self.latestFormat = latestFormat
+        self.commitsEarly = commitsEarly
     }
 }

@@ -30,10 +30,15 @@ package struct Message: Hashable, Sendable {
         /// sender's last position at or below `previous` whose term is at most that of `previous`.
         case appendRejected(previous: Index, hint: LogPosition)
         /// `round` numbers the leader's heartbeats. A reply proves that its sender still followed the leader in that
-        /// round (thesis §6.4). Round 0 only announces `commit`; in other rounds that never exceeds the receiver's
+        /// round (thesis §6.4). Round 0 only reports `commit`; in other rounds that never exceeds the receiver's
         /// match index.
         case heartbeat(round: UInt64, commit: Index)
         case heartbeatReply(round: UInt64)
+        /// The leader's log is durable up to this index, so the receiver may commit those entries once it has synced
+        /// them. A `round` other than 0 asks for a reply. Members of 1.1 do not know this message.
+        case announcement(round: UInt64, durable: Index)
+        /// The sender's log was durable only up to this index in that round of heartbeats.
+        case announcementReply(round: UInt64, durable: Index)
         /// Requests a read index from the leader. `context` is the sender's identifier for the request.
         case readIndex(context: UInt64)
         /// A nil `index` means that the sender could not confirm its leadership, and the request should be retried.

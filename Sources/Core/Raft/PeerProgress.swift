@@ -35,10 +35,14 @@ struct PeerProgress: Sendable {
     /// The time when an append was last sent or `match` last advanced. A long silence after it indicates a lost
     /// message.
     var lastProgress: UInt64
+    /// The time when `match` last advanced, which shows that the peer's disk worked. Nil if it has not in this term.
+    var lastMatchAdvance: UInt64?
     /// The time when the last append was sent.
     var lastSent: UInt64 = 0
     /// The latest heartbeat round that the peer has acknowledged.
     var round: UInt64 = 0
+    /// The latest round in which the peer had synced nothing beyond the leader's commit index.
+    var roundWithoutEarlyCommit: UInt64 = 0
     /// The commit index last sent to the peer. It is too high if that message was lost; heartbeats resend it.
     var sentCommit: Index = 0
     /// The last index of the snapshot that was sent, and the deadline for the peer to report it installed.

@@ -79,7 +79,7 @@ extension RaftCore {
 
     /// Completes the step's persist batch and reports the index up to which entries are committed and locally durable.
     mutating func finishStep(into output: inout CoreOutput) {
-        if role == .leader { finishLeaderStep(into: &output) }
+        if role == .leader { finishLeaderStep(into: &output) } else { commitEarly() }
         startReadRound(into: &output)
         if termAndVote != submittedTermAndVote {
             ensurePersistBatch(&output)

@@ -23,7 +23,7 @@ extension RaftCore {
 
     private func isFromLeader(_ body: Message.Body) -> Bool {
         switch body {
-        case .append, .heartbeat, .timeoutNow: true
+        case .append, .heartbeat, .announcement, .timeoutNow: true
         default: false
         }
     }
@@ -41,6 +41,10 @@ extension RaftCore {
         case .heartbeat(let round, let commit):
             guard acceptLeader(from, into: &output) else { return }
             handleHeartbeat(round: round, commit: commit, into: &output)
+        case .announcement(let round, let durable):
+            guard acceptLeader(from, into: &output) else { return }
+            handleAnnouncement(round: round, durable: durable, into: &output)
+        case .announcementReply(let round, let durable): handleAnnouncementReply(from, round: round, durable: durable)
         case .appendAccepted(let matched): handleAppendAccepted(from, matched: matched, into: &output)
         case .snapshotInstalled(let position): handleAppendAccepted(from, matched: position.index, into: &output)
         case .appendRejected(let previous, let hint):
@@ -62,8 +66,7 @@ extension RaftCore {
         case .vote: send(.voteReply(granted: false), to: message.from, into: &output)
         case .readIndex(let number): send(.readIndexReply(context: number, index: nil), to: message.from, into: &output)
         case .preVote, .preVoteReply, .voteReply, .appendAccepted, .appendRejected, .heartbeatReply, .readIndexReply,
-            .timeoutNow,
-            .snapshotInstalled:
+            .timeoutNow, .snapshotInstalled, .announcement, .announcementReply:
             break
         }
     }
@@ -94,7 +97,8 @@ extension RaftCore {
         failForwardedReads(into: &output)
         leader = .none
         leaderMatch = commit
-        announcedCommit = 0
+        reportedCommit = 0
+        leaderDurable = 0
     }
 
     /// Handles contact from the leader of the current term. Returns false if `member` cannot be the leader, because a
@@ -189,13 +193,14 @@ extension RaftCore {
     }
 
     private mutating func followCommit(_ leaderCommit: Index) {
-        announcedCommit = max(announcedCommit, leaderCommit)
-        advanceCommit(to: min(announcedCommit, leaderMatch))
+        reportedCommit = max(reportedCommit, leaderCommit)
+        advanceCommit(to: min(reportedCommit, leaderMatch))
     }
 
     mutating func advanceCommit(to index: Index) {
         guard index > commit else { return }
         commit = index
+        announcements.waitingSince = now
         leaderMatch = max(leaderMatch, commit)
         forgetOldConfigurations()
     }

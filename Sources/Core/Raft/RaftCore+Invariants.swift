@@ -18,6 +18,9 @@ extension RaftCore {
             votes == nil || vote == id && leader == .none, "raft: votes count only until the term has a leader")
         precondition(installing == nil || role == .follower, "raft: only a follower installs a snapshot")
         precondition(leader != .none || reads.inFlight.isEmpty, "raft: a round of reads ends with its leader")
+        precondition(announcements.index <= durable, "raft: a leader announces only what it has synced")
+        precondition(
+            leaderDurable == 0 || role == .follower && leader != .none, "raft: an announcement ends with its leader")
         assert(checkExpensiveInvariants())
     }
 

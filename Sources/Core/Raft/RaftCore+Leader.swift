@@ -17,6 +17,7 @@ extension RaftCore {
         abortTransfer(into: &output)
         lastDiskSpaceTarget = .none
         failLeaderReads(into: &output)
+        announcements = Announcements()
         peers.removeAll()
         electionDeadline = now + randomizedElectionTimeout()
     }
@@ -105,6 +106,7 @@ extension RaftCore {
             peers[slot].sentCommit = max(peers[slot].sentCommit, peerCommit)
             send(.heartbeat(round: round, commit: peerCommit), to: peers[slot].id, into: &output)
         }
+        if isAnnouncementOverdue { sendAnnouncement(round: round, into: &output) }
     }
 
     func slot(ofPeer member: MemberID) -> Int? { peers.firstIndex { $0.id == member } }
@@ -154,6 +156,8 @@ extension RaftCore {
             peers[slot].sentCommit = peerCommit
             send(.heartbeat(round: 0, commit: peerCommit), to: peers[slot].id, into: &output)
         }
+        announceDurableIndex(into: &output)
+        releaseHeldReads(into: &output)
         // A removed leader leads until its removal is committed (thesis §4.2.2). The most up-to-date voter then
         // campaigns immediately.
         guard configurations.count == 1, !configuration.voters.contains(id) else { return }

@@ -19,20 +19,21 @@ extension RaftCore {
     }
 
     mutating func checkLeadership(_ context: UInt64, confirmedBy member: MemberID, into output: inout CoreOutput) {
-        let check = PendingRead(requester: id, number: context, confirmedBy: member, deadline: readDeadline)
+        let check = PendingRead(
+            requester: id, number: context, confirmedBy: member, needsIndex: false, deadline: readDeadline)
         if role == .leader { admit(check, into: &output) } else { answer(check, with: nil, into: &output) }
     }
 
     private mutating func admit(_ read: PendingRead, into output: inout CoreOutput) {
-        if knowsReadIndex, isTermConfirmed(since: round + 1, alsoBy: read.confirmedBy) {
-            answer(read, with: commit, into: &output)
+        if knowsReadIndex, !mustHold(read), isTermConfirmed(since: round + 1, alsoBy: read.confirmedBy) {
+            answer(read, with: readIndex, into: &output)
         } else {
             reads.waiting.append(read)
         }
     }
 
     /// - Parameter index: Nil fails the read.
-    private func answer(_ read: PendingRead, with index: Index?, into output: inout CoreOutput) {
+    func answer(_ read: PendingRead, with index: Index?, into output: inout CoreOutput) {
         if read.requester != id {
             send(.readIndexReply(context: read.number, index: index), to: read.requester, into: &output)
         } else if let index {
@@ -50,14 +51,18 @@ extension RaftCore {
         guard let start = nextReadRound, start <= now else { return }
         guard role == .leader else { return forwardReads(into: &output) }
         sendHeartbeats(into: &output)
-        reads.start(round, index: commit, at: now, timeout: settings.electionMilliseconds)
+        reads.start(round, index: readIndex, at: now, timeout: settings.electionMilliseconds)
         if isSingleVoter { confirmReads(into: &output) }
+    }
+
+    mutating func expireReads(into output: inout CoreOutput) {
+        for read in reads.takeExpired(at: now) { expire(read, into: &output) }
     }
 
     /// Peers' reads expire without a reply. A peer has its own deadline, and would interpret a failure as loss of
     /// leadership.
-    mutating func expireReads(into output: inout CoreOutput) {
-        for read in reads.takeExpired(at: now) where read.requester == id { answer(read, with: nil, into: &output) }
+    func expire(_ read: PendingRead, into output: inout CoreOutput) {
+        if read.requester == id { answer(read, with: nil, into: &output) }
     }
 
     // MARK: Leader
@@ -72,6 +77,9 @@ extension RaftCore {
         return count >= configuration.quorum
     }
 
+    /// Whether the read should wait for `releaseHeldReads`, which may find a lower index for it.
+    private func mustHold(_ read: PendingRead) -> Bool { read.needsIndex && isAnnouncementOverdue }
+
     /// Releases the reads that the replies to heartbeats have confirmed.
     mutating func confirmReads(into output: inout CoreOutput) {
         reads.deadline = readDeadline
@@ -81,10 +89,14 @@ extension RaftCore {
             if pending.number > latestAnswered { break }
             reads.inFlight[slot].reads = []
             for read in pending.reads {
-                if isTermConfirmed(since: pending.number, alsoBy: read.confirmedBy) {
-                    answer(read, with: pending.index, into: &output)
-                } else {
+                if !isTermConfirmed(since: pending.number, alsoBy: read.confirmedBy) {
                     reads.inFlight[slot].reads.append(read)
+                } else if mustHold(read) {
+                    var held = read
+                    held.deadline = readDeadline
+                    announcements.heldReads.append((held, pending.number, pending.index))
+                } else {
+                    answer(read, with: pending.index, into: &output)
                 }
             }
         }
@@ -92,7 +104,8 @@ extension RaftCore {
     }
 
     mutating func failLeaderReads(into output: inout CoreOutput) {
-        let failed = reads.takeInFlight() + exchange(&reads.waiting, with: [])
+        let held = exchange(&announcements.heldReads, with: []).map(\.read)
+        let failed = held + reads.takeInFlight() + exchange(&reads.waiting, with: [])
         for read in failed { answer(read, with: nil, into: &output) }
     }
 

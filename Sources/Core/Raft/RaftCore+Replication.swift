@@ -102,6 +102,7 @@ extension RaftCore {
             let capacity = settings.maxInflightEntries - peers[slot].window
             peers[slot].window += Int(min(acknowledged, UInt64(capacity)))
             peers[slot].match = matched
+            peers[slot].lastMatchAdvance = now
             peers[slot].lastProgress = now
             peers[slot].isHeld = false
         }

@@ -5,7 +5,7 @@ import DequeModule
 /// holds a payload.
 ///
 /// Each concern has its own file: `RaftCore+Election`, `+Follower`, `+Leader`, `+Replication`, `+Durability`,
-/// `+Membership`, `+ReadIndex`, `+Transfer`, `+DiskSpace`, `+Snapshot`, `+Invariants`.
+/// `+Membership`, `+ReadIndex`, `+EarlyCommit`, `+Transfer`, `+DiskSpace`, `+Snapshot`, `+Invariants`.
 package struct RaftCore: Sendable {
     package enum Role: Hashable, Sendable { case follower, preCandidate, candidate, leader }
 
@@ -65,8 +65,10 @@ package struct RaftCore: Sendable {
     // Follower state.
     /// The log is verified to match the current leader's up to this index. Invariant: leaderMatch >= commit.
     var leaderMatch: Index
-    /// The highest commit index that the current leader has announced. An announcement can overtake its entries.
-    var announcedCommit: Index = 0
+    /// The highest commit index that the current leader has reported. A report can overtake its entries.
+    var reportedCommit: Index = 0
+    /// The highest durable index that the current leader has announced.
+    var leaderDurable: Index = 0
     /// The index in the last `appendAccepted`, which may still wait for the disk, and the term of that message.
     var lastAcknowledged = LogPosition.origin
     /// The snapshot that is replacing the state and the log. Appends are ignored in the meantime.
@@ -80,6 +82,9 @@ package struct RaftCore: Sendable {
     var firstIndexOfTerm: Index = 0
     var heartbeatDeadline: UInt64 = 0
     var round: UInt64 = 0
+    var announcements = Announcements()
+    /// See `CoreInput.earlyCommitPeers`.
+    var earlyCommitPeers: Set<MemberID> = []
     var transfer: LeadershipTransfer?
     /// The last target of a transfer caused by lack of disk space, or `.none` if there was none since space was last
     /// available.
@@ -179,6 +184,7 @@ package struct RaftCore: Sendable {
         case .held(let member, let index): holdAppends(member, from: index)
         case .sent(let member, let previous, let end):
             handleHeldSent(to: member, after: previous, upTo: end, into: &output)
+        case .earlyCommitPeers(let members): earlyCommitPeers = members
         case .linkLost(let member): handleLinkLost(to: member, into: &output)
         case .memberDown(let member): handleMemberDown(member, into: &output)
         case .disk(let space): updateDiskSpace(space, into: &output)

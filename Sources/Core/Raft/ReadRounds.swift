@@ -7,6 +7,8 @@ struct PendingRead: Sendable {
     var number: UInt64
     /// A peer that had the leader's term after this read began, because it sent the request; otherwise `.none`.
     var confirmedBy = MemberID.none
+    /// False for a check of the leadership.
+    var needsIndex = true
     /// The time at which the read fails, unless it is in a round.
     var deadline: UInt64
 }

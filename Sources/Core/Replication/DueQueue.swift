@@ -19,6 +19,11 @@ package struct DueQueue<Time: Comparable & Sendable>: Sendable {
 
     package var count: Int { times.count }
 
+    func time(of number: UInt64) -> Time? { times[number] }
+
+    /// The requests that are due after `time`, in ascending order. Costs O(n).
+    func numbers(after time: Time) -> [UInt64] { times.filter { $0.value > time }.keys.sorted() }
+
     /// Replaces the request's earlier time.
     package mutating func add(_ number: UInt64, at time: Time) {
         times[number] = time

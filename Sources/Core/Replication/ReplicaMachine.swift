@@ -100,6 +100,7 @@ package struct ReplicaMachine: Sendable {
             reads.abandon(numbers)
             leadershipChecks.abandon(numbers)
         case .fetched(let message, let payloads): handleFetched(message, payloads, into: &effects)
+        case .earlyCommitPeers(let members): step(.earlyCommitPeers(members), into: &effects)
         case .linkLost(let member): handlePeerLoss(member, .linkLost(member), into: &effects)
         case .memberDown(let member): handlePeerLoss(member, .memberDown(member), into: &effects)
         case .disk(let space):
@@ -142,6 +143,7 @@ package struct ReplicaMachine: Sendable {
     /// Advances the reads, proposals and compaction that the last event may have unblocked.
     private mutating func advancePendingWork(into effects: inout ReplicaEffects) {
         if core.role != .leader { stopLeading() }
+        reads.repeatReads(beyond: core.commit, at: now, interval: core.settings.heartbeatMilliseconds)
         for number in reads.drainFailed() { step(.readRequested(context: number), into: &effects) }
         proposePending(into: &effects)
         reads.release(applied: applied.index, into: &effects.readsReleased)
@@ -220,6 +222,9 @@ package struct ReplicaMachine: Sendable {
     {
         var output = CoreOutput()
         core.step(input, at: now, into: &output)
+        if output.appended != nil, case .proposals(let payloads) = source, !payloads.allSatisfy(\.mayCommitEarly) {
+            core.forbidEarlyCommitOfLog()
+        }
         processOutput(output, source, into: &effects)
         while let (member, index) = held.min(by: { $0.key < $1.key }) {
             held[member] = nil
@@ -227,4 +232,10 @@ package struct ReplicaMachine: Sendable {
         }
         return output.appended?.lowerBound
     }
+}
+
+extension EntryPayload {
+    /// Whether a follower may apply the entry before the leader knows that it is committed. The leader checks requests
+    /// against its applied users, members and alarms, so only changes of keys and leases may.
+    fileprivate var mayCommitEarly: Bool { kind == EntryKind.keys.rawValue || kind == EntryKind.mvcc.rawValue }
 }

@@ -44,7 +44,7 @@ package struct Handshake: Equatable, Sendable {
     package var from: MemberID
     package var to: MemberID
     package var program: MemberProgram
-    /// See `PeerIdentity.importID`. As the last field, it is omitted if it is 0.
+    /// See `PeerIdentity.importID`. It is omitted if it is 0 and no field follows.
     package var importID: UInt64
 
     package init(_ purpose: Purpose, from identity: PeerIdentity, to member: MemberID) {
@@ -65,7 +65,8 @@ package struct Handshake: Equatable, Sendable {
         writer.write(PeerText.bytes(program.etcdVersion))
         writer.write(PeerText.bytes(program.release))
         writer.writeVarint(UInt64(program.latestFormat))
-        if importID != 0 { writer.write(importID) }
+        if importID != 0 || program.commitsEarly { writer.write(importID) }
+        if program.commitsEarly { writer.write(UInt8(1)) }
     }
 
     /// Fails for malformed input. Fields that a newer version appends are ignored.
@@ -80,8 +81,9 @@ package struct Handshake: Equatable, Sendable {
         self.cluster = ClusterID(cluster)
         self.from = MemberID(from)
         self.to = MemberID(to)
-        program = MemberProgram(release: release, etcdVersion: etcdVersion, latestFormat: format)
         importID = reader.readWord() ?? 0
+        program = MemberProgram(
+            release: release, etcdVersion: etcdVersion, latestFormat: format, commitsEarly: reader.readByte() == 1)
     }
 }
 

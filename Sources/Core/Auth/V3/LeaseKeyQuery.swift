@@ -3,7 +3,7 @@ package struct LeaseKeyQuery: Hashable, Sendable {
     package enum Selection: Hashable, Sendable {
         case all
         /// One key on which the user lacks the permission, or none. That decides a check, however many keys the lease
-        /// has.
+        /// has. The result of such a lookup has no time to live.
         case anyDenied(to: AuthName?, PermissionType)
     }
 

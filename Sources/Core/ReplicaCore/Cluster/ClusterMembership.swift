@@ -222,5 +222,8 @@ struct ClusterMembership {
     /// accepted.
     var outdatedPeers: [MemberID] { programs.filter { $0.value.latestFormat < format }.map(\.key) }
 
+    /// The peers that may be sent announcements. The handshake of each new connection decides that again.
+    var earlyCommitPeers: Set<MemberID> { Set(programs.filter(\.value.commitsEarly).keys) }
+
     private static let maxTrackedPrograms = 64
 }

@@ -71,7 +71,10 @@ package final class Leases: ReplicaComponent {
     /// respond.
     private func attemptRequest(_ number: UInt64) {
         guard !disk.isStopping, let request = forwarder.pendingRequest(number) else { return }
-        if raft.isLeading {
+        if case .anyDenied = request.keys {
+            // A check of permissions needs only the keys, which every member has, and not the leader's timer.
+            handleResponse(number, .alive(granted: 0, remaining: 0))
+        } else if raft.isLeading {
             serveRequest(request.lease, renews: request.renews) { [self] in handleResponse(number, $0) }
         } else if raft.leader != .none, network.isConnected(raft.leader) {
             let leader = raft.leader
@@ -179,13 +182,27 @@ package final class Leases: ReplicaComponent {
     }
 
     /// Looks up the lease's keys locally, once all acknowledged writes are applied.
+    ///
+    /// Renewals must go on while reads wait for an announced entry that no follower can sync. So after an election
+    /// timeout, the check of a renewal's permission makes do with the applied keys, as it always does in etcd.
     private func lookUpKeys(of query: LeaseKeyQuery) {
-        reads.waitForReadIndex { [self] failure in
+        var fallback: (any Cancellable)?
+        var isDone = false
+        let token = reads.waitForReadIndex { [self] failure in
+            fallback.take()?.cancel()
+            if exchange(&isDone, with: true) { return }
             if let failure {
                 work.perform { failKeys(of: query, failure) }
             } else {
                 stateQueue.readLeaseKeys(query)
             }
+        }
+        guard !isDone, case .read(let number) = token, case .anyDenied(_, .write) = query.selection else { return }
+        fallback = timers.schedule(after: raft.electionTimeout) { [self] in
+            guard !isDone, lessor.contains(query.lease), raft.applied.index >= raft.committed else { return }
+            isDone = true
+            reads.withdraw(number)
+            stateQueue.readLeaseKeys(query)
         }
     }
 
