@@ -53,6 +53,9 @@ struct WatchAndLeaseTests {
             case .unrecordedFlushes: "no history gap"
             case .eagerPruning: "restorable archive"
             case .longLeases: "abandoned leases end"
+            case .learnerConfirms, .requestConfirmsOthers, .readJoinsEarlierRound, .readIgnoresEarlyCommits:
+                "no stale read"
+            case .commitAheadOfLeader: "early commit"
             }
         // Another checker may be the first to notice the bug in one seed.
         let isFound = (UInt64(1)...5).contains {

@@ -1,5 +1,7 @@
 import Codec
 import MVCC
+import Raft
+import Replication
 import V2Store
 
 /// A bug in the simulated host that a checker must find. The case names are the values of `--plant`.
@@ -31,6 +33,16 @@ package enum PlantedBug: CaseIterable, Sendable {
     case ttlFromReceiver
     /// The flush thread does not wait for the log.
     case flushAheadOfLog
+    /// The leader answers a learner's request for a read index at once, as if it came from a voter.
+    case learnerConfirms
+    /// A request for a read index also confirms the reads of other members.
+    case requestConfirmsOthers
+    /// A reply to a heartbeat also confirms the reads that began after its round.
+    case readJoinsEarlierRound
+    /// A follower takes each append for an announcement, and so commits what the leader has not synced.
+    case commitAheadOfLeader
+    /// The leader gives followers its commit index as the read index.
+    case readIgnoresEarlyCommits
 
     /// Returns the outcome that the apply thread reports instead of the true one.
     func distort(_ outcome: AppliedOutcome) -> AppliedOutcome {
@@ -56,6 +68,42 @@ package enum PlantedBug: CaseIterable, Sendable {
         default: (events, next)
         }
     }
+
+    /// Returns the message that the peer gets instead, or nil if the bug leaves it alone.
+    func distort(sent message: Message, by member: SimulatedMember) -> PeerMessage? {
+        guard self == .readIgnoresEarlyCommits, case .readIndexReply(let context, let index?) = message.body else {
+            return nil
+        }
+        return message.with(.readIndexReply(context: context, index: min(index, member.machine.core.commit)))
+    }
+
+    /// Returns the messages that the replica gets instead, or nil if the bug leaves this one alone.
+    func distort(received message: Message, _ payloads: [EntryPayload], by member: SimulatedMember) -> [PeerMessage]? {
+        let original = PeerMessage.raft(message, payloads: payloads)
+        let confirmation = message.with(.heartbeatReply(round: member.links.lastRound))
+        switch (self, message.body) {
+        case (.learnerConfirms, .readIndex(let context)):
+            let core = member.machine.core
+            guard core.role == .leader, core.term(at: core.commit) == core.term, message.term == core.term,
+                core.configuration.learners.contains(message.from)
+            else { return nil }
+            let body = Message.Body.readIndexReply(context: context, index: core.commit)
+            let reply = Message(from: member.id, to: message.from, term: core.term, body: body)
+            member.links.send(.raft(reply, payloads: []))
+            return []
+        case (.requestConfirmsOthers, .readIndex): return [confirmation, original]
+        case (.readJoinsEarlierRound, .heartbeatReply(let round)) where round != 0: return [confirmation]
+        case (.commitAheadOfLeader, .append(_, let entries, _)):
+            return entries.last.map { [original, message.with(.announcement(round: 0, durable: $0.position.index))] }
+        default: return nil
+        }
+    }
+}
+
+extension Message {
+    fileprivate func with(_ body: Body) -> PeerMessage {
+        .raft(Message(from: from, to: to, term: term, body: body), payloads: [])
+    }
 }
 
 extension SimulationSettings {
@@ -77,6 +125,23 @@ extension SimulationSettings {
             ttlWriters = 3
         }
         if bug == .flushAheadOfLog { fsync = 200...300_000 }
+        if [.learnerConfirms, .requestConfirmsOthers, .readJoinsEarlierRound].contains(bug) {
+            concentrateOnReads()
+            keepsLearner = bug == .learnerConfirms
+            // These need a replaced leader that still answers reads: it neither steps down nor waits for entries that
+            // it has announced.
+            core = CoreSettings(heartbeatMilliseconds: 50, electionMilliseconds: 250, checkQuorum: false)
+            olderReleasePercent = 100
+            networkDelay = 10_000...20_000
+            faults = [.lateLeader]
+            faultPause = 3_000_000...4_000_000
+        }
+        if bug == .commitAheadOfLeader { concentrateOnReads() }
+        if bug == .readIgnoresEarlyCommits {
+            concentrateOnReads()
+            // One follower misses an entry, and the leader misses the other's acknowledgement.
+            lossPercent = 20
+        }
         if bug == .eagerPruning {
             members = 1
             safetyPhase = 30_000_000
@@ -88,5 +153,15 @@ extension SimulationSettings {
         members = 1
         safetyPhase = 4_000_000
         enableHistory(retention: 60_000_000, archiveInterval: 60_000_000)
+    }
+
+    private mutating func concentrateOnReads() {
+        indexReaders = 2
+        clients = 1
+        requestTimeout = 500_000
+        v3Watchers = 0
+        v2Watchers = 0
+        leaseHolders = 0
+        ttlWriters = 0
     }
 }

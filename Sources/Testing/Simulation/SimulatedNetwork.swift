@@ -17,6 +17,8 @@ package struct SimulatedNetwork: Sendable {
     private var arrivals: [Link: UInt64] = [:]
     /// The time until which bulk messages occupy each link.
     private var busyUntil: [Link: UInt64] = [:]
+    /// See `delay(_:by:at:)`.
+    private var late: (members: [MemberID], delay: UInt64, until: UInt64) = ([], 0, 0)
     /// A sender drops further messages when this much is queued for a peer.
     private static let maxQueuedBytes: UInt64 = 64 << 20
     /// A short message waits at most for this many bytes of bulk data.
@@ -40,6 +42,11 @@ package struct SimulatedNetwork: Sendable {
 
     package mutating func heal() { blocked = [] }
 
+    /// Adds `microseconds` to the messages between these members and the others, for that long.
+    mutating func delay(_ members: [MemberID], by microseconds: UInt64, at now: UInt64) {
+        late = (members, microseconds, now + microseconds)
+    }
+
     /// Drops the data that a terminated process had not sent yet.
     package mutating func dropUnsent(_ member: MemberID) { busyUntil = busyUntil.filter { $0.key.from != member } }
 
@@ -52,6 +59,7 @@ package struct SimulatedNetwork: Sendable {
         if isCalm { return [inOrder(now + wait + random.skewed(100...2_000), link) - now] }
         guard !random.happens(settings.lossPercent + extraLossPercent) else { return [] }
         var delay = wait + random.skewed(settings.networkDelay)
+        if now < late.until, late.members.contains(from) != late.members.contains(to) { delay += late.delay }
         if random.happens(settings.stragglerPercent) {
             delay += random.below(3_000_000)
         } else if settings.keepsOrder {

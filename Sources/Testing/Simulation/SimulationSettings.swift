@@ -5,6 +5,10 @@ import Raft
 /// explores a different corner (swarm testing).
 package struct SimulationSettings: Sendable {
     package var members = 3
+    /// Whether a learner joins at the start, and stays one until the calm phase. Never drawn from the seed.
+    package var keepsLearner = false
+    /// The share of processes that negotiate like release 1.1, and so neither send nor accept announcements.
+    package var olderReleasePercent = 0.0
     package var core = CoreSettings()
     /// In microseconds, like all durations here unless stated otherwise.
     package var networkDelay: ClosedRange<UInt64> = 100...2_000
@@ -32,6 +36,8 @@ package struct SimulationSettings: Sendable {
     package var v2Watchers = 2
     package var leaseHolders = 2
     package var ttlWriters = 1
+    /// The number of `ReadIndexClient`s.
+    package var indexReaders = 0
     package var checkpointsLeases = false
     package var keys = 4
     package var maxValueBytes = 64
@@ -149,6 +155,8 @@ package struct SimulationSettings: Sendable {
         ttlWriters = random.pick([0, 1, 2])
         // Without these two, a sick member can disrupt the others.
         if core.preVote, core.checkQuorum { lastingFaults = Array(random.shuffled(LastingFault.allCases).prefix(2)) }
+        indexReaders = random.pick([0, 1, 1])
+        if random.happens(20) { olderReleasePercent = 30 }
     }
 
     /// Makes all members record their history and feed one archive.
@@ -206,4 +214,7 @@ package enum FaultKind: Int, CaseIterable, Sendable {
     case misdirectedPageWrite
     /// No write to the log, to the state database or to either returns.
     case hungDisk
+    /// Messages between the leader and the other voters take seconds, so it hears old news after it was replaced. The
+    /// learners are on its side.
+    case lateLeader
 }

@@ -32,6 +32,7 @@ final class LogObserver {
         for entry in change.entries {
             world.checks.wrote(entry, after: terms.list.last ?? compactedTerm, by: loop.id)
             terms.list.append(entry.term)
+            loop.host.synced[entry.term] = max(entry.index, loop.host.synced[entry.term] ?? 0)
             if ahead[entry.index] == entry { ahead[entry.index] = nil } else { recent[entry.index] = entry }
         }
     }

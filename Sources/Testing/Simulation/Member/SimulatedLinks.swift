@@ -17,6 +17,8 @@ final class SimulatedLinks: PeerNetwork {
     private let loop: SimulatedLoop
     /// The simulated time of each accepted handshake.
     private var connectedAt: [MemberID: UInt64] = [:]
+    /// The latest round of heartbeats that this process has sent.
+    private(set) var lastRound: UInt64 = 0
 
     private var world: World { loop.world }
     private var peers: [SimulatedMember] { world.runningMembers.filter { $0.id != loop.id } }
@@ -46,9 +48,9 @@ final class SimulatedLinks: PeerNetwork {
     /// Checks the peer's handshake unless it is connected. Returns false if the replica rejects it.
     func accept(_ peer: MemberID, by replica: Replica) -> Bool {
         guard connectedAt[peer] == nil else { return true }
-        let program = MemberProgram(etcdVersion: "3.4.23")
+        let program = MemberProgram(etcdVersion: "3.4.23", commitsEarly: allowsAnnouncements(peer))
         guard replica.peers.checkHandshake(of: peer, running: program) == nil else {
-            // All members have the same version, so the peer has been removed.
+            // All members have the same format, so the peer has been removed.
             world.count("handshakes of removed members")
             if let removed = world.hosts[world.hostIndex(of: peer)].member {
                 signal(removed) { [id = loop.id] in $0.replica.peers.handle(.removedFromCluster(by: id)) }
@@ -60,17 +62,43 @@ final class SimulatedLinks: PeerNetwork {
         return true
     }
 
+    /// Release 1.1 neither offers announcements nor reads the peer's offer. A host changes its release only when its
+    /// connections end.
+    private func allowsAnnouncements(_ peer: MemberID) -> Bool {
+        loop.host.commitsEarly && world.hosts[world.hostIndex(of: peer)].commitsEarly
+    }
+
     /// Records that the peer's process has ended. The next one needs a new handshake.
     func disconnect(_ peer: MemberID) { connectedAt[peer] = nil }
 
-    // MARK: Sending
+    // MARK: Messages
 
     func send(_ message: PeerMessage) {
         guard let member = world.running(loop.process) else { return }
         checkDurability(of: message, member.log)
         if case .health = message, world.settings.plantedBug == .unnoticedHang { return }
         if lastTime.map({ world.now >= $0.sent + 1_000_000 }) ?? true { broadcastTime() }
-        world.send(message, from: member)
+        guard case .raft(let raft, _) = message else { return world.send(message, from: member) }
+        switch raft.body {
+        case .heartbeat(let round, _): lastRound = max(lastRound, round)
+        case .announcement, .announcementReply:
+            // Other messages stand in for a new connection, but these depend on its handshake.
+            guard isConnected(raft.to) else { return }
+            if !allowsAnnouncements(raft.to) {
+                world.checks.report("negotiation", "\(loop.id) sends \(raft.body) to \(raft.to) without an offer")
+            }
+            if case .announcementReply = raft.body { world.count("announcement replies") }
+        default: break
+        }
+        world.send(world.settings.plantedBug?.distort(sent: raft, by: member) ?? message, from: member)
+    }
+
+    func receive(_ message: PeerMessage, by member: SimulatedMember) {
+        guard case .raft(let raft, let payloads) = message else { return member.replica.peers.receive([message]) }
+        // It has ended with its connection, because one of the two has been rolled back since.
+        if case .announcement = raft.body, !allowsAnnouncements(raft.from) { return }
+        member.replica.peers.receive(
+            world.settings.plantedBug?.distort(received: raft, payloads, by: member) ?? [message])
     }
 
     func flush() {}
@@ -114,7 +142,7 @@ final class SimulatedLinks: PeerNetwork {
         world.checks.report("appends", "\(loop.id) rejects entry \(index)")
     }
 
-    /// Checks that a vote or an acknowledgement is backed by the state on disk.
+    /// Checks that a vote, an acknowledgement or an announcement is backed by the state on disk.
     private func checkDurability(of message: PeerMessage, _ log: LogStore) {
         guard case .raft(let message, _) = message else { return }
         let id = loop.id
@@ -129,6 +157,10 @@ final class SimulatedLinks: PeerNetwork {
         switch message.body {
         case .voteReply(granted: true): checkVote(for: message.to)
         case .vote: checkVote(for: id)
+        case .announcement(_, let durable):
+            if durable > loop.host.synced[message.term] ?? 0 {
+                world.checks.report("durability", "\(id) announces entry \(durable), which is not on its disk")
+            }
         case .appendAccepted(let matched):
             if matched > log.tail.position.index, log.hardState.term == message.term {
                 world.checks.report(

@@ -139,6 +139,12 @@ final class SimulatedMember {
                 world.checks.committed(LogPosition(index: committed, term: term), seenIn: self.term)
             }
         }
+        if committed > world.highestCommitted {
+            world.highestCommitted = committed
+            let leader = machine.core.leader
+            if leader != .none, leader != id { checkEarlyCommit(of: committed, under: leader) }
+        }
+        world.highestApplied = max(world.highestApplied, applied)
         if applied > committed {
             world.checks.report("applied <= committed", "\(id): \(applied), \(committed)")
         }
@@ -152,6 +158,15 @@ final class SimulatedMember {
         if overdue.count > 10 {
             world.checks.report("wake-ups", "\(id) requests a wake-up at \(due), but the time is \(now)")
         }
+    }
+
+    /// Checks that an entry which this follower is the first to commit is of the current term, and on two disks.
+    private func checkEarlyCommit(of index: Index, under leader: MemberID) {
+        world.count("early commits")
+        let syncedByLeader = world.hosts[world.hostIndex(of: leader)].synced[term] ?? 0
+        if index <= syncedByLeader, workerHost.logObserver.holds(LogPosition(index: index, term: term)) { return }
+        world.checks.report(
+            "early commit", "\(id) commits entry \(index) before it and its leader \(leader) have both synced it")
     }
 
     private func observe(_ event: ReplicaLogEvent) {

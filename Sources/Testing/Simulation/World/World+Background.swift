@@ -9,6 +9,7 @@ extension World {
         for _ in 0..<settings.v2Watchers { background.append(V2WatchClient(self, random.fork())) }
         for _ in 0..<settings.leaseHolders { background.append(LeaseClient(self, random.fork())) }
         for number in 0..<settings.ttlWriters { background.append(TTLClient(self, number, random.fork())) }
+        for _ in 0..<settings.indexReaders { background.append(ReadIndexClient(self, random.fork())) }
         for client in background { schedule(after: random.below(2_000_000), .background(client)) }
     }
 

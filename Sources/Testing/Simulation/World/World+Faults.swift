@@ -34,6 +34,11 @@ extension World {
             return injectDiskFault(kind, victim)
         case .partitionHalves, .partitionOneWay, .partitionRing, .leaderAlone, .linkLost, .lossyNetwork:
             return injectNetworkFault(kind, victim)
+        case .lateLeader:
+            guard let leader else { return nil }
+            let side = [leader.id] + leader.machine.core.configuration.learners
+            network.delay(side, by: faults.random.within(500_000...3_000_000), at: now)
+            return leader.id
         case .clockJump:
             hosts[hostIndex(of: id)].wallClockOffset += (Int64(faults.random.below(7_200)) - 3_600) * 1_000_000_000
         case .transfer:

@@ -53,7 +53,7 @@ extension World {
         guard let id = faults.toAdd.first else { return promote(known) }
         guard let member = known.first(where: { $0.id == id }) else {
             let urls = World.member(id).peerURLs
-            if faults.random.happens(50) {
+            if settings.keepsLearner || faults.random.happens(50) {
                 return request("add the learner \(id)") { $0.addLearner(peerURLs: urls) { _ in } }
             }
             return request("add \(id)") { $0.change(.add(peerURLs: urls, isStarting: false)) { _ in } }
@@ -85,6 +85,7 @@ extension World {
     }
 
     private func promote(_ members: [Member]) {
+        if settings.keepsLearner, !isCalm { return }
         guard let learner = members.first(where: { $0.isLearner && !$0.isRemoved }), let leader,
             let member = hosts[hostIndex(of: learner.id)].member,
             member.stateMachine.applied.index.value + 50 > leader.machine.core.committed.value

@@ -31,13 +31,28 @@ extension World {
         let world = World(seed: seed, settings: settings)
         world.trace = trace
         world.tracesMessages = tracesMessages
+        return world.withCluster(world.run)
+    }
+
+    /// Bootstraps the cluster on the simulated disk, and ends its processes after `body`.
+    func withCluster<Value>(_ body: () throws -> Value) rethrows -> Value {
         var files = SimulatedDisk.files
-        files.logFrames = world.settings.logFrames
-        return FileSystem.$simulated.withValue(files) { world.run() }
+        files.logFrames = settings.logFrames
+        return try FileSystem.$simulated.withValue(files) {
+            bootstrap()
+            defer {
+                for host in hosts {
+                    host.member.take()?.stop()
+                    host.reference = nil
+                }
+                time = SimulatedTime()
+            }
+            return try body()
+        }
     }
 
     private func run() -> Outcome {
-        bootstrap()
+        if settings.keepsLearner { faults.toAdd.append(addHost()) }
         for client in workload.clients.indices { schedule(after: random.below(2_000_000), .client(client)) }
         for watcher in watchersNext.indices { schedule(after: random.below(5_000_000), .watch(watcher)) }
         startBackgroundClients()
@@ -61,17 +76,11 @@ extension World {
         }
         for host in hosts { checks.addToDigest(disk.calls(host.volume)) }
         checks.addToDigest(now)
-        let outcome = Outcome(
+        return Outcome(
             violation: checks.violation, digest: checks.digest.hex, microseconds: now, quiet: min(quietTime, now),
             faults: faults.counts, counts: counts,
             completed: workload.succeeded, unknown: workload.unknown, applied: checks.applied.value,
             failoverTimes: failoverTimes, settings: settings.text)
-        for host in hosts {
-            host.member.take()?.stop()
-            host.reference = nil
-        }
-        time = SimulatedTime()
-        return outcome
     }
 
     private func awaitRecovery() {
@@ -144,7 +153,7 @@ extension World {
         inProcess(member.process, event) { member in
             guard member.links.accept(from, by: member.replica) else { return }
             if let time { member.links.receive(time, from: from, by: member.replica) }
-            member.replica.peers.receive([message])
+            member.links.receive(message, by: member)
         }
     }
 

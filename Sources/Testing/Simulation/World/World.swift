@@ -45,6 +45,9 @@ package final class World {
     var lastLeaseID: Int64 = 100
     /// The highest index whose effects have been passed to the checkers of watches and leases.
     var lastObserved: Index = 0
+    /// The highest indexes that the replica of any process has known to be committed, and to be applied.
+    var highestCommitted: Index = 0
+    var highestApplied: Index = 0
     /// The number of client operations that have completed in the calm phase.
     var servedInCalm = 0
     /// The highest term of any process that has terminated.
@@ -184,6 +187,10 @@ final class SimulatedHost {
     /// The milliseconds that its clock advances per simulated second.
     let clockSpeed: UInt64
     var wallClockOffset: Int64 = 0
+    /// What the handshakes of its present or next process offer.
+    var commitsEarly = true
+    /// The highest index of each term that its log has ever synced.
+    var synced: [Term: Index] = [:]
     var isSlow = false
     var isFull = false
     /// The files to which no write returns.
