@@ -344,7 +344,7 @@ let targets: [Target] = [
         [
             "TestDoubles", "TestSupport", "Simulation", "CSimulatedDisk", "ReplicaCore", "StorageFiles", "RaftLog",
             "StateStore",
-            "SQLite", "Raft", "V2Store", "MVCC", "Codec",
+            "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec",
         ]),
     tests(
         "EtcdFormatsTests",
