@@ -228,6 +228,8 @@ extension World {
         guard servedInCalm >= 10, !hosts.contains(where: { $0.reference != nil && isMember($0.id) }) else {
             return false
         }
+        // The verdict waits for a check of each member's state, which starts again after a restart.
+        if let slot = settings.divergingHost, !hosts[slot].isDiverged { return false }
         let core = leader.machine.core
         for voter in core.configuration.voters {
             guard let member = hosts[hostIndex(of: voter)].member, member.stateMachine.applied.index == core.last.index,
