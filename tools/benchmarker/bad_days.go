@@ -60,10 +60,10 @@ func compareBadDays(arguments []string) {
 	took := seconds(func() { runBadDays(outcomes, server, *parallel) })
 	results := newPage(heading, outcomes)
 	if *merges {
-		_, published, _ := splitFrame("tools/bad-days")
+		_, published, _ := splitFrame(readFile(*frameFile), "tools/bad-days")
 		results = parsePage(published, readFile(filepath.Join(filepath.Dir(*frameFile), "bad-days.csv"))).merge(results)
 	}
-	fillFrame("tools/bad-days", results.markdown())
+	writeFile(reportFile(), fillFrame(readFile(*frameFile), "tools/bad-days", results.markdown()))
 	writeFile(filepath.Join(*outputDirectory, "bad-days.csv"), results.csvText())
 
 	log.Printf("\nfinished after %.0f min; the page is %s", took/60, reportFile())

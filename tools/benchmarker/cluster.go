@@ -112,17 +112,22 @@ func (m *member) isLeader() bool {
 
 type cluster []*member
 
-func startCluster(server string, count int, flags ...string) (c cluster) {
+func startCluster(server string, count int, flags ...string) cluster {
+	return startClusterBehind(func(address string) string { return address }, server, count, flags...)
+}
+
+// startClusterBehind lets `relay` turn the address of each peer port into the one that the other members dial.
+func startClusterBehind(relay func(string) string, server string, count int, flags ...string) (c cluster) {
 	addresses, peers := freeAddresses(3*count), []string{}
 	for i := 0; i < count; i++ {
-		peers = append(peers, fmt.Sprintf("m%d=https://%s", i, addresses[i]))
+		peers = append(peers, fmt.Sprintf("m%d=https://%s", i, relay(addresses[i])))
 	}
 	for i := range peers {
 		name, peerURL, _ := strings.Cut(peers[i], "=")
 		m := &member{url: "https://" + addresses[count+i], httpAddress: addresses[2*count+i], directory: scratch(name)}
 		m.flags = []string{
 			"--name", name, "--data-dir", m.directory, "--initial-cluster", strings.Join(peers, ","),
-			"--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL, "--quota-backend-bytes", fmt.Sprint(1 << 40),
+			"--listen-peer-urls", "https://" + addresses[i], "--initial-advertise-peer-urls", peerURL, "--quota-backend-bytes", fmt.Sprint(1 << 40),
 			// With its default of 100,000, etcd would keep the whole fill of a store in memory, and replay it at a restart.
 			"--snapshot-count", "10000",
 			"--listen-client-urls", m.url, "--advertise-client-urls", m.url,

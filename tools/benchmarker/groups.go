@@ -64,6 +64,7 @@ func groups() []group {
 			{"put", "Put", "requests/s"},
 			{"v2-put", "v2 PUT", "requests/s"},
 		}},
+		{roundTripsGroup, "", both, measureRoundTrips, roundTripRows()},
 		{"slow-disk", "Three members, one of which takes 300 ms for a sync", both, measureSlowDisk, []row{
 			{"healthy-put", "p99 of a put before that", "ms"},
 			{"follower-put", "p99 of a put to the slow follower", "ms"},

@@ -26,7 +26,7 @@ import (
 var (
 	binDirectory     = flag.String("bin", "", "the `directory` of etclite, etclitectl and etcliteutl (default: a new release build)")
 	etcdFile         = flag.String("etcd", "", "the `file` of an etcd 3.5, from 3.5.8 on (default: that of Debian 13)")
-	only             = flag.String("only", "single,cluster,slow-disk,kubernetes,everyday,large,fleet,import,history,recorder,archive", "the `groups` to run")
+	only             = flag.String("only", "single,cluster,round-trips,slow-disk,kubernetes,everyday,large,fleet,import,history,recorder,archive", "the `groups` to run")
 	rounds           = flag.Int("rounds", 3, "the runs of each group against each server")
 	duration         = flag.Duration("duration", 3*time.Second, "the length of a short load; long ones take a multiple")
 	scale            = flag.Float64("scale", 1, "a `factor` for the numbers of keys, changes, watchers and fleet clients")
@@ -34,6 +34,7 @@ var (
 	resultsDirectory = flag.String("results", "", "the `directory` that keeps finished runs (default: .build/benchmark)")
 	outputDirectory  = flag.String("output", "", "the `directory` for the report and its chart, such as docs (default: --results)")
 	frameFile        = flag.String("frame", "", "the `file` with the text around the results (default: docs/benchmarks.md)")
+	readmeFile       = flag.String("readme", "", "a `file`, such as README.md, whose table gets a row of the group round-trips")
 )
 
 // A job is what a child process does.
@@ -77,6 +78,9 @@ func main() {
 	failed := runRounds(selected, results)
 	log.Printf("the report is %s", reportFile())
 	check(failed == 0, "failed runs: %d; the same command repeats only those", failed)
+	if *readmeFile != "" {
+		results.updateReadme(*readmeFile)
+	}
 }
 
 func runJob() {

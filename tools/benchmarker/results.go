@@ -30,6 +30,8 @@ type results struct {
 	Failures []string
 }
 
+func (r *results) isEmpty() bool { return len(r.Runs)+len(r.Failures) == 0 }
+
 func runName(g group, server string, round int) string {
 	return fmt.Sprintf("%s, %s, round %d", g.name, server, round+1)
 }
