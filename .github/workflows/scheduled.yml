@@ -47,5 +47,6 @@ jobs:
         run: |
           export ETCLITE_BIN="$PWD/.build/optimized/release/programs"
           Tests/Conformance/run
+          Tests/Models/linearizability.py --seed "$GITHUB_RUN_NUMBER"
           Tests/Models/recovery.py --seed "$GITHUB_RUN_NUMBER"
           Tests/Models/large_deletions.py --seed "$GITHUB_RUN_NUMBER"

@@ -1,4 +1,4 @@
-/* Preloaded by power_cuts.py. Syncs do nothing while the file $SYNCS_IGNORED exists, and wait while $SYNCS_HELD does. */
+/* Preloaded by the model checks. Syncs do nothing while the file $SYNCS_IGNORED exists, and wait while $SYNCS_HELD does. */
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <unistd.h>
