@@ -47,8 +47,10 @@ struct RenewalTests {
                 leases.timeToLive(lease: unknown, keys: .anyDenied(to: nil, .write), completion: record("new lease"))
             }
             let electionTimeout = world.settings.core.electionMilliseconds * 1000
-            world.advance(by: electionTimeout / 2)
+            world.advance(by: electionTimeout / 5)
             #expect(found == ["renewal"])
+            world.advance(by: electionTimeout / 5)
+            #expect(found == ["renewal", "may renew"])
             world.advance(by: electionTimeout)
             #expect(found == ["renewal", "may renew"])
             #expect(world.counts["announcement replies", default: 0] > 0)

@@ -183,8 +183,9 @@ package final class Leases: ReplicaComponent {
 
     /// Looks up the lease's keys locally, once all acknowledged writes are applied.
     ///
-    /// Renewals must go on while reads wait for an announced entry that no follower can sync. So after an election
-    /// timeout, the check of a renewal's permission makes do with the applied keys, as it always does in etcd.
+    /// Renewals must go on while reads wait for an announced entry that no follower can sync. So after a quarter of
+    /// an election timeout, which the shortest lease can spare, the check of a renewal's permission makes do with the
+    /// applied keys, as it always does in etcd.
     private func lookUpKeys(of query: LeaseKeyQuery) {
         var fallback: (any Cancellable)?
         var isDone = false
@@ -198,7 +199,7 @@ package final class Leases: ReplicaComponent {
             }
         }
         guard !isDone, case .read(let number) = token, case .anyDenied(_, .write) = query.selection else { return }
-        fallback = timers.schedule(after: raft.electionTimeout) { [self] in
+        fallback = timers.schedule(after: raft.electionTimeout / 4) { [self] in
             guard !isDone, lessor.contains(query.lease), raft.applied.index >= raft.committed else { return }
             isDone = true
             reads.withdraw(number)
