@@ -197,3 +197,66 @@ struct MVCCCorruptionDetectionTests {
         #expect(try Check.run(directory.path).findings == [])
     }
 }
+
+@Suite("The reads and the progress of a check")
+struct CheckCostTests {
+    private let scratch = TestDirectory()
+
+    /// More values than SQLite's cache holds, written in another order than that of their keys.
+    private static let scattered = (0..<6000).map { put("k/\($0 * 7919 % 6000)", String(repeating: "v", count: 1200)) }
+
+    private func bytesRead(by body: () throws -> Void) throws -> Int {
+        func total() throws -> Int {
+            let text = String(decoding: FileOperations.readSmallFile("/proc/thread-self/io") ?? [], as: UTF8.self)
+            return try #require(text.firstMatch(of: /rchar: (\d+)/).flatMap { Int($0.1) })
+        }
+        let before = try total()
+        try body()
+        return try total() - before
+    }
+
+    @Test func restoreChecksOnceAndTheHashReadsEachValuePageOnce() throws {
+        let backup = scratch("backup")
+        _ = try Backup.make(of: makeDirectory(scratch("d"), Self.scattered).path, to: backup)
+        let size = try #require(FileOperations.size(backup))
+        let check = try bytesRead { _ = try BackupFile.verify(backup) }
+        let restore = try bytesRead {
+            _ = try Restore(name: nil, peerURLs: nil, token: "t").run(backup, into: scratch("new"))
+        }
+        #expect(restore < size + 2 * check)
+        let hash = try bytesRead { _ = try StateSummary(StateReader(path: backup, as: .immutable)) }
+        #expect(hash < size * 5 / 4)
+    }
+
+    @Test(arguments: [
+        "UPDATE revisions SET value = zeroblob(300) WHERE change = 3", "DELETE FROM revisions WHERE change = 2",
+        "UPDATE newest SET change = 5 - change WHERE change > 1",
+    ])
+    func hashCoversTheLongValuesAfterTheTrustedChange(sql: String) throws {
+        let commands = ["a", "b", "c"].map { put($0, String(repeating: $0, count: 300)) }
+        let file = try makeDirectory(scratch("d"), commands).stateDatabase
+        try Connection.execute(sql, in: file, as: .stateWriter)
+        let reader = try StateReader(path: file, as: .reader)
+        try StateSummary(reader, trustingValuesUpTo: 3).require(reader.state(), file: file)
+        #expect(throws: StorageError.self) {
+            try StateSummary(reader, trustingValuesUpTo: 1).require(reader.state(), file: file)
+        }
+    }
+
+    @Test func checkLogsEvery30SecondsWithinOneStatement() throws {
+        let reader = try StateReader(path: makeDirectory(scratch("d"), history).stateDatabase, as: .immutable)
+        var lines: [String] = []
+        var time = Duration.zero
+        let slowDisk = { () -> Duration in
+            time += .seconds(10)
+            return time
+        }
+        let log = ProgressLog("checking", elapsed: slowDisk) { lines.append($0) }
+        _ = try StateCheck.run(reader, tolerating: nil, log: log)
+        let expected = [
+            "checking for 30 s; step 1 of 3 (structure), pages read: 3",
+            "checking for 60 s; step 1 of 3 (structure), pages read: 6",
+        ]
+        #expect(Array(lines.prefix(2)) == expected)
+    }
+}

@@ -11,6 +11,7 @@ import StorageFiles
 /// - Returns: The exit status: 0 on success, 1 if a problem was found or the operation was rejected, 2 for an I/O or
 ///   usage error.
 @MainActor package func runRecoveryTool(arguments: [String]) async -> Int32 {
+    ProgressLog.send { Output.standardError($0) }
     defer { ProgressPrinter.stop() }
     do {
         var command = try Etcliteutl.parseAsRoot(arguments)

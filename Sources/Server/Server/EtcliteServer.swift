@@ -28,6 +28,7 @@ package enum EtcliteServer {
             let logError = ProcessLog.open(configuration)
             for notice in notices { Logger(label: notice.label).log(level: notice.level, "\(notice.text)") }
             if let logError { ServerLifecycle.die("cannot open the log output: \(logError); check --log-outputs") }
+            ProgressLog.send { Logger(label: "storage").notice("\($0)") }
             let service = ServerLifecycle(configuration, arguments: arguments, environment: environment)
             service.start()
             let hadTerminal = isatty(STDIN_FILENO) == 1

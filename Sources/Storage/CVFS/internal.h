@@ -51,6 +51,9 @@ typedef struct vfs_file {
     /* Main database only: see `etclite_vfs_observe_overwrites`. */
     etclite_overwrite_observer observer;
     void *observer_context;
+    /* Main database only: see `etclite_vfs_observe_reads`. */
+    etclite_read_observer read_observer;
+    void *read_observer_context;
     sqlite3_file *real; /* follows this struct, in the same allocation */
 } vfs_file;
 

@@ -113,6 +113,7 @@ int etclite_page_inspect(vfs_file *database, unsigned char *page, int bytes) {
 static int read_page(vfs_file *file, unsigned char *page, uint32_t number) {
     const sqlite3_io_methods *real = file->real->pMethods;
     sqlite3_int64 offset = (sqlite3_int64)(number - 1) * file->page_bytes, size = 0;
+    if (file->read_observer != NULL) file->read_observer(file->read_observer_context, number);
     int result = real->xRead(file->real, page, file->page_bytes, offset);
     if (result != SQLITE_IOERR_SHORT_READ) return result != SQLITE_OK ? result : etclite_page_decode(file, page, number);
     result = real->xFileSize(file->real, &size);

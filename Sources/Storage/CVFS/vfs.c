@@ -175,6 +175,13 @@ int etclite_vfs_observe_overwrites(sqlite3 *db, etclite_overwrite_observer obser
     return 1;
 }
 
+void etclite_vfs_observe_reads(sqlite3 *db, etclite_read_observer observer, void *context) {
+    vfs_file *file = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
+    if (file == NULL) return;
+    file->read_observer = observer;
+    file->read_observer_context = context;
+}
+
 struct etclite_stored_file *etclite_vfs_stored_file(sqlite3 *db) {
     vfs_file *file = etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER);
     return file == NULL ? NULL : (struct etclite_stored_file *)file->real;

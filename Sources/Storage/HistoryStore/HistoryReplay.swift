@@ -70,10 +70,11 @@ package struct HistoryReplay {
     package var audit: ChangeAudit?
     package var cancellation = CancellationToken()
 
+    /// - Parameter progress: Nil logs the progress.
     package init(history: HistoryDirectory?, log: LogContents? = nil, progress: ProgressReport? = nil) {
         self.history = history
         self.log = log
-        self.progress = progress
+        self.progress = progress ?? ProgressLog("replaying the history").report
     }
 
     /// The last index that the history has. Only applied entries are recorded, so it is committed.
@@ -102,7 +103,7 @@ package struct HistoryReplay {
             let start = remaining.removeFirst()
             var run: ReplayRun?
             do throws(StorageError) {
-                let new = try ReplayRun(self, try open(start, at: path))
+                let new = try ReplayRun(self, try open(start, at: path), from: start)
                 run = new
                 try new.advance(to: end)
                 // The membership, which is known only now, may prove that more entries are committed.
@@ -193,6 +194,8 @@ final class ReplayRun {
     private let reader: StateReader
     private let machine: StateMachine
     private let start: UInt64
+    /// The last change of the base snapshot, whose values were verified in this very file. Nil for another start.
+    private let verifiedChange: Int64?
     /// The index at which progress is complete.
     private var goal: UInt64 = 0
     private var isStopped = false
@@ -206,7 +209,7 @@ final class ReplayRun {
 
     private var index: UInt64 { machine.applied.index.value }
 
-    init(_ replay: HistoryReplay, _ store: StateWriter) throws(StorageError) {
+    init(_ replay: HistoryReplay, _ store: StateWriter, from origin: HistoryReplay.Start) throws(StorageError) {
         self.replay = replay
         self.store = store
         reader = try store.reader()
@@ -214,6 +217,7 @@ final class ReplayRun {
         // No member has this ID, so the ranges of transactions are not evaluated.
         machine.localMember = MemberID.none
         start = store.state.applied.index.value
+        verifiedChange = if case .base = origin { store.state.revisions.change } else { nil }
         pending = (replay.history?.segments ?? [])[...]
         storedIndex = replay.stored?.state.state.applied.index.value
         for base in replay.history?.bases ?? [] where base.mark.index > start {
@@ -254,8 +258,12 @@ final class ReplayRun {
     func finish() throws(StorageError) -> StateMetadata {
         try flush()
         let state = store.state
-        try StateSummary(reader) { self.replay.progress?("verifying the state database", UInt64($0), nil) }
-            .require(state, file: store.connection.path)
+        // New values are appended. Only a compaction changes the rows that were verified.
+        let trustedChange = store.compactedRows == 0 ? verifiedChange : nil
+        try StateSummary(reader, trustingValuesUpTo: trustedChange ?? .min) {
+            self.replay.progress?("verifying the state database", UInt64($0), nil)
+        }
+        .require(state, file: store.connection.path)
         try confirmByNextHash()
         try reader.endRead()
         // A connection keeps an exclusive lock after it is closed, for as long as one of its statements exists.

@@ -118,24 +118,29 @@ package struct Restore: Sendable {
     }
 
     private func restore(_ file: String, with builder: DirectoryBuilder) throws(StorageError) -> Report {
-        let source = try Self.inspect(file)
-        let options = try self.options(for: Origin(source))
-        let notices =
-            try ExcludedPrefixes.notices(forFile: file)
-            + membershipNotices(votersOfSource: source.configuration.voters.count)
         try builder.build(
-            { (directory: DataDirectory) throws(StorageError) in
-                let manifest = try BackupFile.restore(file, into: directory, as: options)
-                guard manifest == source else { throw .rejected("\(file) changed during the restore") }
+            { (directory: DataDirectory) throws(StorageError) -> Report in
+                let source = try Self.unpack(file, to: directory.stateDatabase)
+                Failpoint.hit("restore.copied")
+                let options = try self.options(for: Origin(source))
+                let notices =
+                    try ExcludedPrefixes.notices(forFile: directory.stateDatabase)
+                    + membershipNotices(votersOfSource: source.configuration.voters.count)
+                let state = try BackupFile.startCluster(in: directory, from: file, as: options)
+                return Report(
+                    directory: builder.path, backup: source, identity: options.identity, keysIndex: state.keysIndex,
+                    notices: notices)
             }, beforeRename: { Failpoint.hit("restore.before-rename") })
-        return Report(
-            directory: builder.path, backup: source, identity: options.identity,
-            keysIndex: source.keysIndex + options.indexesSkipped,
-            notices: notices)
     }
 
-    private static func inspect(_ file: String) throws(StorageError) -> CopyManifest {
-        do { return try Backup.inspect(of: file) } catch {
+    /// Only the copy is verified: it has every defect of the original, and it is the file that the member will use.
+    private static func unpack(_ file: String, to path: String) throws(StorageError) -> CopyManifest {
+        do throws(StorageError) {
+            // A file that is no backup at all is rejected before it is copied.
+            try ReadOnlyOpen.validateBackupFile(file)
+            _ = try BackupFile.readMetadata(file)
+            return try BackupFile.unpack(file, to: path)
+        } catch {
             guard case .corrupted(let file, let location, let reason) = error else { throw error }
             throw .corrupted(
                 file: file, location: location,

@@ -10,6 +10,7 @@ package final class Connection {
     private var interruption: Interruption?
     private(set) lazy var hooks = MainFileHooks()
     package let path: String
+    let profile: ConnectionProfile
     /// Whether the open flags or the file's permissions make the connection read-only.
     private var isReadOnly = true
 
@@ -23,6 +24,7 @@ package final class Connection {
         copyOf original: String? = nil
     ) throws(StorageError) {
         self.path = original ?? path
+        self.profile = profile
         var flags = SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_URI
         flags |= profile.opensReadOnly ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE
         guard etclite_vfs_register() == SQLITE_OK else {

@@ -23,17 +23,52 @@ extension Connection {
     {
         // Only a pointer map proves that no other page is both in use and free, which would hide in the count.
         let onLostPages = try integer("PRAGMA auto_vacuum") != 0 ? onLostPages : nil
-        // The second form checks the freelist.
-        for argument in ["\(limit)", "sqlite_schema"] {
-            var problems = try runIntegrityCheck(argument)
-            if let onLostPages, !problems.isEmpty, problems.allSatisfy(Self.namesOnlyLostPages) {
-                onLostPages("some pages are neither in use nor free")
-                // They have used up the limit.
-                problems = try runIntegrityCheck("\(Int32.max)").filter { !Self.namesOnlyLostPages($0) }
+        func check(_ argument: String) throws(StorageError) -> [String] {
+            let problems = try runIntegrityCheck(argument)
+            guard let onLostPages, !problems.isEmpty, problems.allSatisfy(Self.namesOnlyLostPages) else {
+                return problems
             }
-            if !problems.isEmpty { return problems }
+            onLostPages("some pages are neither in use nor free")
+            // They have used up the limit.
+            return try runIntegrityCheck("\(Int32.max)").filter { !Self.namesOnlyLostPages($0) }
         }
+        let (problems, pagesAddUp) = try countingPages { () throws(StorageError) in try check("\(limit)") }
+        guard problems.isEmpty else { return problems }
+        // This form checks the freelist.
+        let freelistProblems = try check("sqlite_schema")
+        guard freelistProblems.isEmpty, !pagesAddUp else { return freelistProblems }
         return try pageCountProblem(onLostPages).map { [$0] } ?? []
+    }
+
+    /// Runs the check of all tables, and counts their pages as it reads them. That saves the pass over the whole file
+    /// with which `pageCountProblem` counts them.
+    ///
+    /// - Returns: `pagesAddUp` is true if those pages and the free ones make up the file. False proves nothing.
+    private func countingPages(_ check: () throws(StorageError) -> [String]) throws(StorageError)
+        -> (problems: [String], pagesAddUp: Bool)
+    {
+        // Any other connection may read pages from a WAL, or see several transactions.
+        guard profile == .immutable, hasPageChecksums else { return (try check(), false) }
+        let layout = PageLayout(pageBytes: try pageBytes())
+        let hasPointerMap = try integer("PRAGMA auto_vacuum") != 0
+        // A cached page would not be read. Only page 1 can stay in the cache.
+        releaseCacheMemory()
+        var used = SparseBitSet()
+        used.insert(1)
+        let onRead = { (page: Int) in
+            if !hasPointerMap || layout.mapPage(of: page) != page { used.insert(Int64(page)) }
+        }
+        let problems = try observingReads(onRead, during: check)
+        // If SQLite has followed the freelist too, free pages are among those counted.
+        guard problems.isEmpty, !used.contains(try firstFreelistPage()) else { return (problems, false) }
+        let total = try pageCount()
+        let free = try freePageCount()
+        return ([], used.count + free + layout.specialPages(of: total, hasPointerMap: hasPointerMap) == total)
+    }
+
+    /// From the header (sqlite.org/fileformat2.html#free_page_list); 0 if no page is free.
+    private func firstFreelistPage() throws(StorageError) -> Int64 {
+        try readMainFile(at: 32, count: 4).reduce(0) { $0 << 8 | Int64($1) }
     }
 
     private func runIntegrityCheck(_ argument: String) throws(StorageError) -> [String] {

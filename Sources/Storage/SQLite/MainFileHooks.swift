@@ -30,6 +30,7 @@ package struct PendingOverwrite {
 final class MainFileHooks {
     fileprivate var willOverwrite: (PendingOverwrite) -> Void = { _ in }
     fileprivate var willChange: (Range<Int>) -> Void = { _ in }
+    fileprivate var readObservers: [(Int) -> Void] = []
     fileprivate var earlier: (any EarlierFile)?
 
     fileprivate static func of(_ context: UnsafeMutableRawPointer?) -> MainFileHooks? {
@@ -59,6 +60,27 @@ extension Connection {
             MainFileHooks.of(context)?.willOverwrite(PendingOverwrite(range: Int(start)..<Int(end), file: file))
         }
         return etclite_vfs_observe_overwrites(handle, observer, Unmanaged.passUnretained(hooks).toOpaque()) != 0
+    }
+
+    /// Calls `onRead` with the number of each page that `body` reads from the main file, if that has page checksums.
+    /// `onRead` must not use the connection, and `body` must not close it.
+    package func observingReads<Value, Failure>(
+        _ onRead: @escaping (Int) -> Void, during body: () throws(Failure) -> Value
+    ) throws(Failure) -> Value {
+        addReadObserver(onRead)
+        defer {
+            hooks.readObservers.removeLast()
+            if hooks.readObservers.isEmpty { etclite_vfs_observe_reads(handle, nil, nil) }
+        }
+        return try body()
+    }
+
+    private func addReadObserver(_ onRead: @escaping (Int) -> Void) {
+        hooks.readObservers.append(onRead)
+        let observer: etclite_read_observer = { context, number in
+            for observe in MainFileHooks.of(context)?.readObservers ?? [] { observe(Int(number)) }
+        }
+        etclite_vfs_observe_reads(handle, observer, Unmanaged.passUnretained(hooks).toOpaque())
     }
 
     /// Completes the opening of a connection with the `overlay` profile.

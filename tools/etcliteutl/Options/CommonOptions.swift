@@ -1,5 +1,6 @@
 import ArgumentParser
 import Discovery
+import Glibc
 import ProcessSupport
 import Recovery
 import StorageFiles
@@ -19,7 +20,7 @@ struct CommonOptions: ParsableArguments {
     @Flag(name: .customLong("json"), help: "Short for -w json.")
     var hasJSONFlag = false
 
-    @Flag(help: "Report progress on standard error even if it is not a terminal.")
+    @Flag(help: "Report progress every second even if standard error is not a terminal.")
     var progress = false
 
     var json: Bool { hasJSONFlag || writeOut == .json }
@@ -28,6 +29,7 @@ struct CommonOptions: ParsableArguments {
 
     func progressReporter() -> ProgressReport {
         startProgress("reading")
+        guard progress || isatty(STDERR_FILENO) != 0 else { return ProgressLog("running").report }
         return ProgressPrinter.report
     }
 }

@@ -146,6 +146,8 @@ package func runControlClient(
         console: .standard(style: isCalledEtcdctl ? .plain : OutputStyle(of: STDOUT_FILENO, environment: environment)),
         http: HTTPClient(eventLoop: loop),
         exitOnInterrupt: { signal(SIGINT) { _ in _exit(0) } }, waitForInterrupt: Interrupt.wait)
+    // As a comment of `sh`, because `kubectl exec -it` may merge the line into a script that the command prints.
+    ProgressLog.send { [console = context.console] in console.errorLine("# " + SafeText.printable($0)) }
     defer { ProgressPrinter.stop() }
     return await CommandLineRunner(context: context, isEtcdutl: asEtcdutl).run(arguments)
 }

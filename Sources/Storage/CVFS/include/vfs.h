@@ -58,6 +58,12 @@ typedef void (*etclite_overwrite_observer)(void *context, struct etclite_stored_
 /* Sets the observer of the connection's main file; NULL removes it. Returns 0 if another VFS has opened the file. */
 int etclite_vfs_observe_overwrites(struct sqlite3 *db, etclite_overwrite_observer observer, void *context);
 
+/* Called with the 1-based number of each page that is read from a main file with page checksums. */
+typedef void (*etclite_read_observer)(void *context, unsigned int number);
+
+/* Sets that observer; NULL removes it. Does nothing if another VFS has opened the file. */
+void etclite_vfs_observe_reads(struct sqlite3 *db, etclite_read_observer observer, void *context);
+
 /* The connection's main file; NULL if another VFS has opened it. */
 struct etclite_stored_file *etclite_vfs_stored_file(struct sqlite3 *db);
 

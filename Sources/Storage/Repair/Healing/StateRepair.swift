@@ -121,7 +121,9 @@ package final class StateRepair {
         }
         let contents = try LogContents(log.connection)
         let cancellation = CancellationToken()
-        var replay = HistoryReplay(history: history, log: contents) { _, _, _ in
+        let progress = ProgressLog("healing from the history")
+        var replay = HistoryReplay(history: history, log: contents) { stage, done, total in
+            progress.report(stage, done, total)
             if isCancelled() { cancellation.cancel() }
         }
         replay.cancellation = cancellation

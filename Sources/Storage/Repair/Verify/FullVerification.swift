@@ -276,13 +276,19 @@ package final class FullVerification {
     private func checkState(_ connection: Connection) -> Bool {
         checkSchema(connection, Schema.state)
         let leftovers = Leftovers()
-        guard checkStructure(connection, onLostPages: { leftovers.pages = $0 }) else { return false }
+        let log = ProgressLog("checking \(connection.path)")
+        let isWellFormed = log.countingReads(of: connection, stage: "step 1 of 2 (structure)") {
+            checkStructure(connection, onLostPages: { leftovers.pages = $0 })
+        }
+        guard isWellFormed else { return false }
         let findingsBefore = findings.count
         attempt(directory.stateDatabase) { () throws(StorageError) in
             let reader = try StateReader(connection)
             let state = try reader.state()
             applied = state.applied.index
-            try checkNodes(reader, state, leftovers)
+            try log.countingReads(of: connection, stage: "step 2 of 2 (contents)") { () throws(StorageError) in
+                try checkNodes(reader, state, leftovers)
+            }
             try checkEvents(reader, state)
             _ = try reader.members()
         }

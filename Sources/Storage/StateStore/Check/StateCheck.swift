@@ -39,29 +39,44 @@ package enum StateCheck {
         return state
     }
 
-    /// Checks a frozen state, which does not hold back checkpoints.
+    /// Checks a frozen state, which does not hold back checkpoints. No progress is logged, because this is routine
+    /// work that is often slowed down on purpose.
     package static func run(
         _ frozen: FrozenState, _ cancellation: CancellationToken, tolerating leftovers: Leftovers? = nil
     )
         throws(StorageError)
     {
         try frozen.withReader(cancellation) { (reader) throws(StorageError) in
-            _ = try run(reader, tolerating: leftovers)
+            _ = try run(reader, tolerating: leftovers, log: nil)
         }
     }
 
     package static func run(_ reader: StateReader, tolerating leftovers: Leftovers? = nil) throws(StorageError) -> (
         state: StateMetadata, summary: StateSummary
     ) {
-        let onLostPages = leftovers.map { found in { (text: String) in found.pages = text } }
-        try reader.connection.checkIntegrity(onLostPages: onLostPages)
-        let (state, summary) = try requireHash(reader)
+        try run(reader, tolerating: leftovers, log: ProgressLog("checking \(reader.connection.path)"))
+    }
+
+    package static func run(_ reader: StateReader, tolerating leftovers: Leftovers?, log: ProgressLog?)
+        throws(StorageError) -> (state: StateMetadata, summary: StateSummary)
+    {
+        func step<Value>(_ stage: String, _ body: () throws(StorageError) -> Value) throws(StorageError) -> Value {
+            guard let log else { return try body() }
+            return try log.countingReads(of: reader.connection, stage: stage, body)
+        }
         func require(_ location: String, _ problem: String?) throws(StorageError) {
             if let problem { throw .corrupted(file: reader.connection.path, location: location, reason: problem) }
         }
-        try require("tables newest, deleted and revisions", reader.findMVCCProblem(state, tolerating: leftovers))
-        try require("table change_values", ValueLog.findProblem(reader, tolerating: leftovers))
-        try require("table events", reader.findEventProblem(state))
+        let onLostPages = leftovers.map { found in { (text: String) in found.pages = text } }
+        try step("step 1 of 3 (structure)") { () throws(StorageError) in
+            try reader.connection.checkIntegrity(onLostPages: onLostPages)
+        }
+        let (state, summary) = try step("step 2 of 3 (keys)") { () throws(StorageError) in try requireHash(reader) }
+        try step("step 3 of 3 (values and revisions)") { () throws(StorageError) in
+            try require("tables newest, deleted and revisions", reader.findMVCCProblem(state, tolerating: leftovers))
+            try require("table change_values", ValueLog.findProblem(reader, tolerating: leftovers))
+            try require("table events", reader.findEventProblem(state))
+        }
         return (state, summary)
     }
 
@@ -70,7 +85,7 @@ package enum StateCheck {
         state: StateMetadata, summary: StateSummary
     ) {
         let state = try reader.state()
-        let summary = try StateSummary(reader, readsLongValues: false)
+        let summary = try StateSummary(reader, trustingValuesUpTo: .max)
         try summary.require(state, file: reader.connection.path)
         return (state, summary)
     }
@@ -210,9 +225,11 @@ package struct StateSummary {
     package private(set) var orphans: [TreePath] = []
 
     /// - Parameters:
-    ///   - readsLongValues: False takes the stored checksums of long v3 values, which saves a random read for each.
-    ///   - progress: Is called periodically with the number of nodes and keys read so far.
-    package init(_ reader: StateReader, readsLongValues: Bool = true, progress: ((Int) -> Void)? = nil)
+    ///   - trustedChange: The long v3 values up to this change are taken by their stored checksums, and not read.
+    ///   - progress: Is called periodically with the number of nodes, keys and long values read so far.
+    package init(
+        _ reader: StateReader, trustingValuesUpTo trustedChange: Int64 = .min, progress: ((Int) -> Void)? = nil
+    )
         throws(StorageError)
     {
         var lastParent: TreePath?
@@ -231,16 +248,43 @@ package struct StateSummary {
             if nodes % 50_000 == 0 { progress?(nodes) }
             return true
         }
-        if readsLongValues { try addKeys(reader, progress) } else { try addKeysByChecksum(reader) }
+        let withoutKeys = self
+        if try addKeysByChecksum(reader, readingValuesAfter: trustedChange, progress) { return }
+        // A value differs from its checksum. Only the slow way gives the hash of what the file really holds.
+        self = withoutKeys
+        try addKeys(reader, progress)
     }
 
-    private mutating func addKeysByChecksum(_ reader: StateReader) throws(StorageError) {
+    /// Adds the keys with the stored checksums of their long values, and returns whether the values have those.
+    ///
+    /// The values are read in the order of their rows, because in the order of their keys each would be a random read.
+    /// To save memory, only the totals of the checksums are compared. A weight ties each checksum to its row.
+    private mutating func addKeysByChecksum(
+        _ reader: StateReader, readingValuesAfter trustedChange: Int64, _ progress: ((Int) -> Void)?
+    ) throws(StorageError) -> Bool {
+        // An odd factor loses no bit of the checksum.
+        func weight(_ change: Int64) -> UInt64 { UInt64(bitPattern: change) << 1 | 1 }
+        var changes = SparseBitSet()
+        var difference: UInt64 = 0
         let cursor = try reader.mvcc.makeLiveKeyCursor(KeyRange([], .open), lease: nil)
         defer { cursor.stop() }
         while let cached = try cursor.next(), let state = cached.state {
             keys += 1
             hash.add(state, valueSum: cached.valueSum)
+            if !cached.hasValue, cached.change > trustedChange {
+                changes.insert(cached.change)
+                difference &+= cached.valueSum &* weight(cached.change)
+            }
+            if keys % 50_000 == 0 { progress?(nodes + keys) }
         }
+        var done = nodes + keys
+        try changes.visitInOrder { (change: Int64) throws(StorageError) in
+            let value = try reader.mvcc.value(of: change)
+            difference &-= StateHash.sum(of: value) &* weight(change)
+            done += 1
+            if done % 1000 == 0 { progress?(done) }
+        }
+        return difference == 0
     }
 
     private mutating func addKeys(_ reader: StateReader, _ progress: ((Int) -> Void)?) throws(StorageError) {
