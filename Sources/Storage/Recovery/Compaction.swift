@@ -17,8 +17,12 @@ package enum Compaction {
         package let uncommittedTail: UncommittedTail?
         /// Warnings for the operator.
         package let notices: [String]
+        /// The sizes of both databases and their WALs.
         package let bytesBefore: Int
         package let bytesAfter: Int
+        /// The sizes of the log alone, without the space that its WAL reserves for later writes.
+        package let logBytesBefore: Int
+        package let logBytesAfter: Int
     }
 
     /// Applies the log up to the commit index and compacts it there.
@@ -33,7 +37,8 @@ package enum Compaction {
         let files = DirectorySource(directory)
         let source = try files.reader.get()
         try files.freshness.requireCompleteLog()
-        let built = try DirectoryBuilder(new).build(
+        let logBytes = try source.log.connection.pageCount() * source.log.connection.pageBytes()
+        let built = try DirectoryBuilder(new, from: directory).build(
             { (target: DataDirectory) throws(StorageError) in
                 try source.log.requireConfirmed(upTo: source.committed, in: directory)
                 let before = try StateSummary(source.stateReader) {
@@ -69,7 +74,8 @@ package enum Compaction {
         return Report(
             directory: new, state: built, compactedEntries: source.entryCount - (source.uncommittedTail?.count ?? 0),
             uncommittedTail: source.uncommittedTail, notices: files.freshness.sourceNotices,
-            bytesBefore: totalSize(directory.path), bytesAfter: totalSize(new))
+            bytesBefore: totalSize(directory.path), bytesAfter: totalSize(new), logBytesBefore: logBytes,
+            logBytesAfter: FileOperations.size(DataDirectory(path: new).log) ?? 0)
     }
 
     private static func totalSize(_ path: String) -> Int {

@@ -18,14 +18,19 @@ package final class DirectoryBuilder {
     private var createdParents: [String] = []
     /// The work directory, locked against a second builder; nil while it is not this builder's to remove.
     private var descriptor: Int32?
+    /// The data directory that the new one is made from.
+    private var source: DataDirectory?
 
     /// A private directory for intermediate files, on the file system of the result.
     package var scratch: String { partial.path + "/scratch" }
 
     /// Claims a path that does not exist or is an empty directory, and creates its missing parents.
-    package convenience init(_ path: String) throws(StorageError) {
+    ///
+    /// - Parameter source: The data directory whose owner gets the result, if root builds it.
+    package convenience init(_ path: String, from source: DataDirectory? = nil) throws(StorageError) {
         try Self.requireAvailable(path)
         try self.init(ignoringContentsOf: path)
+        self.source = source
     }
 
     /// Claims a directory that may have other files. It must have no `member` once `beforeRename` has returned.
@@ -79,7 +84,8 @@ package final class DirectoryBuilder {
         for name in try FileOperations.list(scratch) { try FileOperations.removeTree(scratch + "/" + name) }
         try verify()
         try EtcdMarker.create(in: partial.member)
-        try adoptOwnerOfDirectory()
+        let owner = serviceUser()
+        if let owner { try give(entries(from: "member"), to: owner) }
         for entry in entries(from: "member") { try FileOperations.synchronize(partial.path + "/" + entry) }
         try FileOperations.synchronize(partial.path)
         try beforeRename()
@@ -89,6 +95,11 @@ package final class DirectoryBuilder {
             rmdir(partial.path)
         } else {
             try FileOperations.renameWithoutReplacing(partial.path, to: path)
+            // Last, because its owner could redirect what root does in it.
+            if let owner {
+                try give(["."], to: owner)
+                try FileOperations.synchronize(path)
+            }
         }
         if let descriptor { close(descriptor) }
         descriptor = nil
@@ -143,13 +154,21 @@ package final class DirectoryBuilder {
         try log.close()
     }
 
-    /// When root builds in the service user's directory, gives the files to that user, whose server could not open them
-    /// otherwise.
-    private func adoptOwnerOfDirectory() throws(StorageError) {
-        var owner = stat()
-        guard isInPlace, geteuid() == 0, let descriptor, stat(path, &owner) == 0, owner.st_uid != 0 else { return }
+    /// The user whose server could not open the files if root kept them: the owner of the existing directory, or else
+    /// of the source. Nil unless root builds for another user.
+    private func serviceUser() -> stat? {
+        guard geteuid() == 0 else { return nil }
+        for case let candidate? in [isInPlace ? path : nil, source?.member] {
+            var owner = stat()
+            if stat(candidate, &owner) == 0, owner.st_uid != 0 { return owner }
+        }
+        return nil
+    }
+
+    private func give(_ entries: [String], to owner: stat) throws(StorageError) {
+        guard let descriptor else { return }
         // Relative to the descriptor, because that user can replace the work directory with a link.
-        for entry in entries(from: "member")
+        for entry in entries
         where fchownat(descriptor, entry, owner.st_uid, owner.st_gid, AT_SYMLINK_NOFOLLOW) != 0 && errno != EPERM {
             throw .failed("cannot change the owner of \(partial.path)/\(entry): \(FileOperations.errorText(errno))")
         }

@@ -48,7 +48,7 @@ package struct Replay: Sendable {
         _ path: String, into new: String, progress: ProgressReport? = nil
     ) throws(StorageError) -> Report {
         let directory = try ReadOnlyOpen.directory(path)
-        return try DirectoryBuilder(new).build(
+        return try DirectoryBuilder(new, from: directory).build(
             { (target: DataDirectory) throws(StorageError) -> Report in
                 guard let to else { return try rebuild(directory, in: target, named: new, progress) }
                 return try fork(ReplaySource(directory, progress: progress), at: to, in: target, named: new)

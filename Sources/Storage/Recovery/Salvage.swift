@@ -31,7 +31,7 @@ package struct Salvage: Sendable {
     }
 
     package func run(_ path: String, into new: String, progress: ProgressReport? = nil) throws(StorageError) -> Report {
-        let builder = try DirectoryBuilder(new)
+        let builder = try DirectoryBuilder(new, from: DataDirectory(path: path))
         let source = try Source(path, progress: progress)
         let work = builder.scratch
         let backup = work + "/backup.db"

@@ -159,4 +159,28 @@ struct EtcdutlTests {
         #expect(try utl("defrag", "--data-dir", testDir("volume")).succeeded)
         #expect(try Run("find", [testDir("volume"), "!", "-uid", "65534"]).text.isEmpty)
     }
+
+    @Test(.enabled(if: geteuid() == 0, "needs root"))
+    func rootGivesARebuiltDirectoryToTheOwnerOfItsSource() throws {
+        try server.stop()
+        try #require(try Run("chown", ["-R", "65534:65534", server.directory]).succeeded)
+        for command in ["replay", "compact", "salvage"] {
+            #expect(try Program.etcliteutl(command, server.directory, "--into", testDir(command)).succeeded)
+            #expect(try Run("find", [testDir(command), "!", "-uid", "65534"]).text == "")
+        }
+    }
+
+    @Test func intoAndDataDirBothNameTheNewDirectory() throws {
+        #expect(try Program.etcliteutl("restore", snapshot, "--into", testDir("restored")).succeeded)
+        for command in ["replay", "compact", "salvage"] {
+            #expect(try Program.etcliteutl(command, testDir("restored"), "--data-dir", testDir(command)).succeeded)
+            #expect(Files.names(testDir(command)) == ["member"])
+        }
+    }
+
+    @Test func statusReadsABackupAndCallsAnotherFileAUsageError() throws {
+        #expect(try Program.etcliteutl("status", snapshot).text.contains(/revision: +5\n/))
+        #expect(try Program.etcliteutl("status", snapshot, "--json").text.contains(#""revision":5,"#))
+        #expect(try Program.etcliteutl("status", Program.server).termination == .exit(2))
+    }
 }

@@ -11,9 +11,11 @@ struct OfflineInspectionTests {
         return run.text.split(separator: "\n").map(String.init)
     }
 
-    /// The lines of `log` without their index, term, time and client.
+    /// The lines of `log` below its header, without their index, term, time and client.
     private func operations(_ directory: String, key: String) throws -> [String] {
-        try lines("log", directory, "--key", key).map { $0.split(separator: " ").dropFirst(4).joined(separator: " ") }
+        try lines("log", directory, "--key", key).dropFirst().map {
+            $0.split(separator: " ").dropFirst(4).joined(separator: " ")
+        }
     }
 
     private func json(_ text: String) throws -> [String: Any] {
@@ -41,9 +43,13 @@ struct OfflineInspectionTests {
 
     private func expectOutcomes(in directory: String, sourceLocation: SourceLocation = #_sourceLocation) throws {
         let expected = [
-            "/dir/a": ["set /dir/a 1", "compareAndSwap /dir/a 2 => failed: rejected", "delete /dir => delete /dir/a"],
-            "/k/a": ["txn /k/a => put /k/a new", "txn /k/a => failed: comparison", "delete /k => delete /k/a"],
-            "/leased": ["put /leased x", "revoke 000000000000001a => revoke /leased"],
+            "/dir/a": [
+                "v2 set /dir/a 1", "v2 compareAndSwap /dir/a 2 => failed: rejected", "v2 delete /dir => delete /dir/a",
+            ],
+            "/k/a": [
+                "v3 txn /k/a => put /k/a new", "v3 txn /k/a => failed: comparison", "v3 delete /k => delete /k/a",
+            ],
+            "/leased": ["v3 put /leased x", "v3 revoke 000000000000001a => revoke /leased"],
         ]
         for (key, entries) in expected {
             #expect(try operations(directory, key: key) == entries, sourceLocation: sourceLocation)
@@ -88,8 +94,8 @@ struct OfflineInspectionTests {
         let server = try Server(testDir("data"), flags: ["--history-retention", "0"])
         try write(to: server)
         try server.stop()
-        #expect(try operations(server.directory, key: "/dir/a").last == "delete /dir (no recorded outcome)")
-        #expect(try operations(server.directory, key: "/k/a").last == "delete /k (no recorded outcome)")
+        #expect(try operations(server.directory, key: "/dir/a").last == "v2 delete /dir (no recorded outcome)")
+        #expect(try operations(server.directory, key: "/k/a").last == "v3 delete /k (no recorded outcome)")
         #expect(try operations(server.directory, key: "/dirt") == [])
     }
 

@@ -102,9 +102,11 @@ struct ToolAgreementTests {
     @Test mutating func logTakesRevisionsAndTimes() throws {
         try serveBothStores().stop()
         let first = try run("etcliteutl log live --from @2 --to @2").text
-        try #require(first.wholeMatch(of: /.* put \/three\/a 3\n/) != nil, "\(first)")
-        #expect(try run("etcliteutl log live --since @2 --until @3").text.wholeMatch(of: /.* put \/both 3\n/) != nil)
-        let time = first.split(separator: " ")[2]
+        try #require(first.wholeMatch(of: /INDEX .*\n.* put \/three\/a 3\n/) != nil, "\(first)")
+        #expect(
+            try run("etcliteutl log live --since @2 --until @3").text.wholeMatch(of: /INDEX .*\n.* put \/both 3\n/)
+                != nil)
+        let time = first.split(separator: "\n")[1].split(separator: " ")[2]
         #expect(try run("etcliteutl log live --from \(time) --to \(time)").text == first)
     }
 

@@ -147,7 +147,7 @@ extension RebuildTests {
         _ = try toolOutput("backup", "--endpoints", "http://127.0.0.1:\(server.port)", testDir("backup.db"))
         server.kill()
 
-        #expect(try toolOutput("status", testDir("data")).contains("5 keys, 1 leases"))
+        #expect(try toolOutput("status", testDir("data")).contains("5 keys, 1 lease\n"))
         let log = try toolOutput("log", testDir("data"))
         for line in [
             "put /k/short 2", "put /k/long long", "txn /k/", "delete /k/gone", "compact 4",

@@ -101,7 +101,7 @@ struct BackupCommand: AsyncParsableCommand {
         if common.json {
             Output.print(json: outcome.manifest.json(file: file, bytes: bytes, omittedTail: outcome.omittedTail))
         } else {
-            Output.print(table: outcome.manifest.rows(file: file) + [("size", "\(bytes) bytes")])
+            Output.print(table: outcome.manifest.rows(file: file) + [("size", sizeText(bytes))])
         }
         if outcome.isIncomplete { throw ExitCode(1) }
     }
@@ -113,7 +113,7 @@ extension CopyManifest {
             ("backup", file), ("source member", "\(member) of cluster \(cluster)"),
             ("applied", "\(applied.index), term \(applied.term)"), ("revision", "\(revision)"),
             ("v2 index", "\(keysIndex)"),
-            ("last entry", TimeText.exact(time)), ("v2 keys", "\(nodes) nodes"), ("v3 keys", "\(keys)"),
+            ("last entry", TimeText.exact(time)), ("v2 keys", count(nodes, "node")), ("v3 keys", "\(keys)"),
             ("state hash", stateHash),
         ]
     }

@@ -34,7 +34,7 @@ struct ExportCommand: ParsableCommand {
         } else {
             Output.print(table: [
                 ("snapshot", file), ("revision", "\(report.revision)"), ("v3 keys", "\(report.backup.keys)"),
-                ("hash", String(summary.hash, radix: 16)), ("size", "\(summary.bytes) bytes"),
+                ("hash", String(summary.hash, radix: 16)), ("size", sizeText(summary.bytes)),
             ])
         }
         if report.isIncomplete { throw ExitCode(1) }

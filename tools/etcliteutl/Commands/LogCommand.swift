@@ -9,7 +9,7 @@ struct LogCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "log", abstract: "List the log entries and their outcomes: who changed which key, and when.",
         discussion: """
-            Prints one entry per line: index, term, time, client, operation, key and value. After "=>" follows the outcome, if \
+            Prints one entry per line: index, term, time, client, kind, operation, key and value. After "=>" follows the outcome, if \
             it is not simply the request: a failure, or the keys that a transaction, a wider deletion or an expiry changed. \
             The listing reaches as far back as the history. With -w json, prints one object per line.
             """
@@ -51,7 +51,10 @@ struct LogCommand: ParsableCommand {
         if let since { try start(&listing, at: since, skipping: 1) }
         if let to, to != .latest { listing.to = try index(at: to) }
         let onNotice = { (text: String) in Output.note(SafeText.escaped(text.utf8)) }
+        var needsHeader = !common.json
         try listing.visit(source, progress: common.progressReporter(), onNotice: onNotice) { line in
+            if needsHeader { Output.print(Self.aligned(Self.fixedColumns.map(\.title)) + " REQUEST") }
+            needsHeader = false
             Output.print(common.json ? line.json.line : format(line))
             return true
         }
@@ -82,12 +85,21 @@ struct LogCommand: ParsableCommand {
         }
     }
 
+    /// The widths suit most entries, which are printed before the widest is known.
+    private static let fixedColumns: [(title: String, width: Int)] = [
+        ("INDEX", 7), ("TERM", 4), ("TIME", 30), ("CLIENT", 21), ("KIND", 10),
+    ]
+
+    private static func aligned(_ cells: [String]) -> String {
+        zip(cells, fixedColumns).map { ColumnLayout.padded($0, to: $1.width) }.joined(separator: " ")
+    }
+
     private func format(_ line: LogListing.Line) -> String {
         let payload = line.entry.payload
         let time = payload.time == 0 ? "-" : TimeText.exact(payload.time)
         let client = payload.client.isEmpty ? "-" : SafeText.escaped(payload.client)
-        var columns = ["\(line.entry.index)", "\(line.entry.term)", time, client]
-        columns.append(line.operationName.isEmpty ? line.kindName : line.operationName)
+        var columns = [Self.aligned(["\(line.entry.index)", "\(line.entry.term)", time, client, line.kindName])]
+        columns.append(line.operationName.isEmpty ? "-" : line.operationName)
         if !payload.path.isEmpty || line.command != nil {
             columns.append(payload.path.isEmpty ? "/" : SafeText.escaped(payload.path))
         }

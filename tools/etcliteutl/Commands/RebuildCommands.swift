@@ -3,6 +3,7 @@ import OperatorText
 import Presentation
 import Recovery
 import StateTransfer
+import StorageFiles
 
 import enum GoCompat.JSONValue
 
@@ -22,7 +23,8 @@ struct ReplayCommand: ParsableCommand {
     @Argument(help: ArgumentHelp("The data directory.", valueName: "dir"))
     var directory: String
 
-    @Option(help: ArgumentHelp("The data directory to create.", valueName: "dir"))
+    @Option(
+        name: [.long, .customLong("data-dir")], help: ArgumentHelp("The data directory to create.", valueName: "dir"))
     var into: String
 
     @OptionGroup var until: TargetOptions
@@ -67,12 +69,25 @@ struct ReplayCommand: ParsableCommand {
             ("revision", "\(state.revisions.current)\(bump)"), ("v2 index", "\(state.keysIndex)\(bump)"),
             ("state hash", state.hash.hex), ("verification", report.replay.verificationText),
         ])
-        if replay.to == nil { printRetainedTail(report.uncommittedTail) }
+        guard replay.to == nil else {
+            return Output.print(
+                "Next, start the new cluster, with ports of its own if the old one still runs: "
+                    + "etclite --data-dir \(SafeText.shellQuoted(into))")
+        }
+        printRetainedTail(report.uncommittedTail)
+        printNextStep(replacing: directory, with: into)
     }
 }
 
 private func printRetainedTail(_ tail: UncommittedTail?) {
     if let tail { Output.print("note: \(tail): kept in the log, not applied") }
+}
+
+/// Names no `mv`, because either directory may be a mount point, and the new one may be in its place already.
+private func printNextStep(replacing old: String, with new: String) {
+    Output.print(
+        "Next, start the member with its usual flags and --data-dir \(SafeText.shellQuoted(new)). "
+            + "After that, never start the old files in \(SafeText.shellQuoted(old)): they are the same member.")
 }
 
 struct CompactCommand: ParsableCommand {
@@ -88,7 +103,8 @@ struct CompactCommand: ParsableCommand {
     @Argument(help: ArgumentHelp("The data directory.", valueName: "dir"))
     var directory: String
 
-    @Option(help: ArgumentHelp("The data directory to create.", valueName: "dir"))
+    @Option(
+        name: [.long, .customLong("data-dir")], help: ArgumentHelp("The data directory to create.", valueName: "dir"))
     var into: String
 
     @OptionGroup var common: CommonOptions
@@ -105,12 +121,18 @@ struct CompactCommand: ParsableCommand {
                 "bytesAfter": report.bytesAfter,
             ])
         }
+        let reserved = FileOperations.size(DataDirectory(path: into).log + "-wal") ?? 0
         Output.print(table: [
             ("compacted", report.directory), ("applied", "\(report.state.applied.index)"),
             ("v2 index", "\(report.state.keysIndex)"), ("state hash", "\(report.state.hash.hex) (unchanged)"),
             ("entries removed", "\(report.compactedEntries)"),
-            ("bytes", "\(report.bytesBefore) before, \(report.bytesAfter) after"),
+            ("log size", "\(sizeText(report.logBytesBefore)) before, \(sizeText(report.logBytesAfter)) after"),
+            (
+                "both databases",
+                "\(sizeText(report.bytesAfter)), of which \(sizeText(reserved)) are reserved for new entries"
+            ),
         ])
         printRetainedTail(report.uncommittedTail)
+        printNextStep(replacing: directory, with: into)
     }
 }

@@ -35,7 +35,9 @@ struct RestoreCommand: ParsableCommand {
     )
     var file: String?
 
-    @Option(help: ArgumentHelp("The data directory to create, or an empty one.", valueName: "dir"))
+    @Option(
+        name: [.long, .customLong("into")],
+        help: ArgumentHelp("The data directory to create, or an empty one.", valueName: "dir"))
     var dataDir: String?
 
     @Option(help: ArgumentHelp("Restore from this archive, or from one of its timeline directories.", valueName: "dir"))
@@ -136,7 +138,7 @@ struct RestoreCommand: ParsableCommand {
             ("restored", report.directory), ("member", report.identity.member.description),
             ("cluster", report.identity.cluster.description), ("origin", report.identity.origin),
             ("applied", "\(report.backup.applied.index)"), ("v2 index", "\(report.keysIndex)"),
-            ("v2 keys", "\(report.backup.nodes) nodes"), ("v3 keys", "\(report.backup.keys)"),
+            ("v2 keys", count(report.backup.nodes, "node")), ("v3 keys", "\(report.backup.keys)"),
             ("state hash", report.backup.stateHash),
         ])
     }

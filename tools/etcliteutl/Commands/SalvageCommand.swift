@@ -23,7 +23,8 @@ struct SalvageCommand: ParsableCommand {
     @Argument(help: ArgumentHelp("The corrupt data directory or backup.", valueName: "source"))
     var source: String
 
-    @Option(help: ArgumentHelp("The data directory to create.", valueName: "dir"))
+    @Option(
+        name: [.long, .customLong("data-dir")], help: ArgumentHelp("The data directory to create.", valueName: "dir"))
     var into: String
 
     @Option(help: "The member name. Defaults to that of the corrupt member, or else \"default\".")
@@ -88,7 +89,7 @@ struct SalvageCommand: ParsableCommand {
             ("member", "\(report.restored.identity.member) (new)"),
             ("cluster", "\(report.restored.identity.cluster) (new)"),
             ("applied", "\(salvaged.reached)"),
-            ("v2 keys", "\(backup.nodes) nodes, at index \(report.restored.keysIndex)"),
+            ("v2 keys", "\(count(backup.nodes, "node")), at index \(report.restored.keysIndex)"),
             ("v3 keys", "\(backup.keys), at revision \(revision(report))"),
         ]
         for reason in LostKey.Reason.allCases where losses.keys.contains(where: { $0.reason == reason }) {

@@ -4,22 +4,25 @@ import HistoryStore
 import OperatorText
 import Presentation
 import Recovery
+import StateTransfer
 import StorageFiles
 
 struct StatusCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "status",
-        abstract: "Show the state of a data directory or an archive, or choose the best of several directories.",
+        abstract:
+            "Show the state of a data directory, a backup or an archive, or choose the best of several directories.",
         discussion: """
             For one data directory, shows identity, indexes, sizes and the history window. Log entries that are not yet in the \
             state database are applied in memory, if they are known to be committed.
-            For an archive, shows its timelines, windows and gaps.
+            For a backup, checks it and shows its origin and contents. For an archive, shows its timelines, windows and gaps.
             For several data directories, verifies each, names the best survivor after a lost quorum, and prints the commands to \
             run next. Exits with status 1 if none is usable.
             """
     ).withExamples("/var/lib/etclite", "node-1.etcd node-2.etcd node-3.etcd")
 
-    @Argument(help: ArgumentHelp("A data directory or an archive, or several data directories.", valueName: "dir"))
+    @Argument(
+        help: ArgumentHelp("A data directory, a backup or an archive, or several data directories.", valueName: "dir"))
     var directories: [String]
 
     @OptionGroup var common: CommonOptions
@@ -27,10 +30,7 @@ struct StatusCommand: ParsableCommand {
     func run() throws {
         guard directories.count == 1, let path = directories.first else { return try compare() }
         if let archive = Archive(path), !DataDirectory(path: path).isInitialised { return show(archive) }
-        if FileOperations.exists(path), !FileOperations.isDirectory(path) {
-            let verify = "etcliteutl verify \(SafeText.shellQuoted(path))"
-            throw StorageError.failed("\(path) is not a directory; if it is a backup, run: \(verify)")
-        }
+        if FileOperations.exists(path), !FileOperations.isDirectory(path) { return try show(backup: path) }
         let status: DirectoryStatus
         do throws(StorageError) { status = try DirectoryStatus(path, progress: common.progressReporter()) } catch {
             guard !error.isIOFailure, !error.isNewerFormat, DataDirectory(path: path).isInitialised else { throw error }
@@ -47,6 +47,22 @@ struct StatusCommand: ParsableCommand {
         if report.choice.best == nil { throw ExitCode(1) }
     }
 
+    private func show(backup path: String) throws {
+        common.startProgress("verifying")
+        let manifest: CopyManifest
+        do { manifest = try Backup.inspect(of: path) } catch {
+            // A file of another kind is a usage error.
+            guard case .rejected = error else { throw error }
+            throw StorageError.failed(
+                "\(path) is neither a directory nor a backup of this release; to find out what it is, run: "
+                    + "etcliteutl verify \(SafeText.shellQuoted(path))")
+        }
+        try ExcludedPrefixes.notices(forFile: path).forEach(Output.note)
+        let bytes = FileOperations.size(path) ?? 0
+        if common.json { return Output.print(json: manifest.json(file: path, bytes: bytes)) }
+        Output.print(table: manifest.rows(file: path) + [("size", sizeText(bytes))])
+    }
+
     private func show(_ archive: Archive) {
         let timelines = HistorySummary.timelines(of: archive, progress: common.progressReporter())
         if common.json { return Output.print(json: ["archive": archive.path, "timelines": timelines.map(\.json)]) }
@@ -60,7 +76,9 @@ struct StatusCommand: ParsableCommand {
     }
 
     private func rows(_ status: DirectoryStatus) -> [(String, String)] {
-        let first = status.first.map { "\($0)" } ?? "none"
+        let entries = count(status.entries, "entry", plural: "entries")
+        let log = status.first.map { "\(entries), \($0) to \(status.last)" } ?? "empty, compacted up to \(status.last)"
+        let directories = count(status.directories, "directory", plural: "directories")
         let unflushed = status.applied.index.value - status.stored.value
         let uncommitted = status.uncommittedTail.map { "; \($0)" } ?? ""
         var rows = [
@@ -68,18 +86,20 @@ struct StatusCommand: ParsableCommand {
             ("cluster", status.identity.cluster.description), ("timeline", status.timeline.description),
             ("origin", status.identity.origin),
             ("server", describeServer(status.holder)), ("cluster version", status.clusterVersion),
-            ("term", "\(status.term)"), ("log", "\(status.entries) entries, \(first) to \(status.last)"),
+            ("term", "\(status.term)"), ("log", log),
             ("committed", "at least \(status.commit)\(uncommitted)"),
             (
                 "applied",
-                "\(status.applied.index)" + (unflushed > 0 ? " (\(unflushed) not yet in the state database)" : "")
+                "\(status.applied.index)"
+                    + (unflushed > 0 ? " (\(unflushed) not yet in tree.db, where sqlite3 looks)" : "")
             ),
             ("v2 index", "\(status.keysIndex)"),
             ("v3 revision", "\(status.revisions.current), compacted up to \(status.revisions.compacted)"),
             ("state hash", status.stateHash.hex),
             ("last entry", status.lastTime.map(TimeText.exact) ?? "unknown"),
-            ("v2 keys", "\(status.nodes) nodes, including \(status.directories) directories"),
-            ("v3 keys", "\(status.keys) keys, \(status.leases) leases"), ("events", "\(status.events)"),
+            ("v2 keys", "\(count(status.nodes, "node")), including \(directories)"),
+            ("v3 keys", "\(count(status.keys, "key")), \(count(status.leases, "lease"))"),
+            ("events", "\(status.events)"),
             ("schema", "log.db \(status.logSchema), tree.db \(status.treeSchema)"),
         ]
         rows += status.history.rows(restorable: "replay window")
@@ -87,7 +107,7 @@ struct StatusCommand: ParsableCommand {
             let name = member.name.isEmpty ? "not started" : SafeText.escaped(member.name.utf8)
             rows.append(("member \(member.id)", "\(name), \(member.peerURLs.joined(separator: ","))"))
         }
-        for file in status.files { rows.append((file.name, "\(file.bytes) bytes")) }
+        for file in status.files { rows.append((file.name, sizeText(file.bytes))) }
         return rows
     }
 
@@ -148,7 +168,8 @@ extension HistorySummary {
     func rows(restorable name: String) -> [(String, String)] {
         var rows = windows.isEmpty ? [("history window", "none")] : windows.map { ("history window", $0.text) }
         rows += gaps.map { ("history gap", $0.text) }
-        rows.append(("history size", "\(bytes) bytes in \(segments) segments and \(bases.count) base snapshots"))
+        let files = "\(count(segments, "segment")) and \(count(bases.count, "base snapshot"))"
+        rows.append(("history size", "\(sizeText(bytes)) in \(files)"))
         rows += bases.map { ("base snapshot", $0.text) }
         rows += restorable.isEmpty ? [(name, "none")] : restorable.map { (name, $0.text) }
         rows += shortages.map { ("warning", $0.text) }

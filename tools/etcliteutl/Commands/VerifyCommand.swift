@@ -86,8 +86,10 @@ struct VerifyCommand: ParsableCommand {
             return verdict
         }
         verdict.rows = [
-            ("directory", source), ("log", "\(result.entries) entries"), ("applied", "\(result.applied?.value ?? 0)"),
-            ("v2 keys", "\(result.nodes) nodes, \(result.events) events"), ("v3 keys", "\(result.keys)"),
+            ("directory", source), ("log", count(result.entries, "entry", plural: "entries")),
+            ("applied", "\(result.applied?.value ?? 0)"),
+            ("v2 keys", "\(count(result.nodes, "node")), \(count(result.events, "event"))"),
+            ("v3 keys", "\(result.keys)"),
             ("history", count(result.historyFiles, "file")), ("state hash", result.stateHash?.hex ?? "unknown"),
         ]
         if result.isVerifiedByReplay { verdict.rows.append(("verification", "matches a replay of the log")) }

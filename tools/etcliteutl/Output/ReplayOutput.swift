@@ -32,8 +32,8 @@ extension HistoryReplay.Report {
     var verificationText: String {
         var compared: [String] = []
         if let last = comparisons.lastHashIndex {
-            compared.append(
-                "reproduced \(count(comparisons.hashes, "recorded state hash", "es")) (the last at index \(last))")
+            let hashes = count(comparisons.hashes, "recorded state hash", plural: "recorded state hashes")
+            compared.append("reproduced \(hashes) (the last at index \(last))")
         }
         if comparisons.entries > 0 {
             compared.append(
@@ -62,9 +62,12 @@ extension HistoryPosition {
 }
 
 /// For example `1 segment` or `2 segments`.
-func count(_ number: some BinaryInteger, _ noun: String, _ plural: String = "s") -> String {
-    "\(number) \(noun)\(number == 1 ? "" : plural)"
+func count(_ number: some BinaryInteger, _ noun: String, plural: String? = nil) -> String {
+    "\(number) \(number == 1 ? noun : plural ?? noun + "s")"
 }
+
+/// For example `25 kB` or `2.1 MB`.
+func sizeText(_ bytes: some BinaryInteger) -> String { GoFormat.size(Int64(clamping: bytes)) }
 
 /// The state that the clients of the old cluster will see after a restore from an archive.
 struct RestorePreview {
