@@ -1,4 +1,12 @@
 # shellcheck shell=bash
 start_member --data-dir default.etcd
 
-before() { if [[ $1 == sqlite3* ]]; then await_flush default.etcd; fi; }
+before() {
+    case $1 in
+    sqlite3*default.etcd*) await_flush default.etcd ;;
+    etcliteutl*)
+        for number in {1..30}; do etclitectl put "/burst/$number" x; done
+        kill_jobs
+        ;;
+    esac
+}
