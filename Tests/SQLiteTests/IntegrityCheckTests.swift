@@ -16,13 +16,14 @@ struct IntegrityCheckTests {
             WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2000)
                 INSERT INTO t SELECT i, zeroblob(3000 + i % 2 * 9000) FROM n;
             DELETE FROM t WHERE id < 20;
-            CREATE VIEW v AS SELECT id FROM t
+            CREATE VIEW v AS SELECT id FROM t;
+            PRAGMA wal_checkpoint(TRUNCATE)
             """
         try Connection.execute(sql, in: path, as: .stateWriter)
     }
 
     @Test func pagesOfAnImmutableFileAreCountedWithoutAnotherPass() throws {
-        try Connection.execute("PRAGMA incremental_vacuum", in: path, as: .stateWriter)
+        try Connection.execute("PRAGMA incremental_vacuum; PRAGMA wal_checkpoint(TRUNCATE)", in: path, as: .stateWriter)
         func reads(_ body: (Connection) throws -> Void) throws -> Int {
             let file = try Connection(path, as: .immutable)
             var pages = 0
