@@ -6,7 +6,7 @@ restart_on_same_ports() {
     export ETCD_LISTEN_PEER_URLS=http://127.0.0.1:2380
 }
 # Otherwise the shell would report the kill in the output of some command.
-forget_member() { disown "$member"; }
+forget_member() { disown -a; }
 is_stopped() { prints 'not running' etcliteutl status default.etcd; }
 
 before() {
