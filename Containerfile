@@ -7,7 +7,7 @@ RUN echo "$SECURITY_SOURCE" >>/etc/apt/sources.list \
     && apt-get update \
     && DEBIAN_FRONTEND=noninteractive apt-get upgrade -y \
     && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
-        ca-certificates libcrypt1 libnghttp2-14 libsqlite3-0 libstdc++6 libyaml-0-2 libzstd1 sqlite3 zlib1g \
+        ca-certificates libcrypt1 libnghttp2-14 libsqlite3-0 libstdc++6 libyaml-0-2 libzstd1 rclone sqlite3 zlib1g \
     && apt-get clean \
     && rm -rf /var/lib/apt/lists/* /var/log/* /usr/share/info /usr/share/locale /usr/share/man \
     && useradd --uid 10001 --user-group --no-log-init --home-dir /var/lib/etclite --shell /usr/sbin/nologin etclite \

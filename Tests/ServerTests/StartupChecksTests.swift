@@ -109,7 +109,7 @@ struct StartupChecksTests {
             (["--history-retention=-1h"], "--history-retention must be 0 or between 1s and 876000h (set to -1h)"),
             (
                 ["--archive-retention=1h"],
-                "--archive-retention applies only to --archive-dir; for --archive-command, use etcliteutl prune"
+                "--archive-retention applies only to --archive-dir; for other archives, use etcliteutl prune"
             ),
             (["--archive-interval=0"], "--archive-interval must be between 1s and 876000h (set to 0)"),
             (

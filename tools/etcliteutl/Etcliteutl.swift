@@ -46,7 +46,7 @@ struct Etcliteutl: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "etcliteutl",
         abstract:
-            "Inspect, back up, restore and rebuild etclite data directories. Only prune and defrag modify their input.",
+            "Inspect, back up, restore and rebuild etclite data directories. Only prune, defrag, mark-new and choose modify their input.",
         discussion: """
             A data directory can be inspected or backed up while a server is running on it.
             The commands of etcd's etcdutl also work, with its syntax and exit codes: snapshot status, snapshot restore, hashkv, \
@@ -60,6 +60,6 @@ struct Etcliteutl: ParsableCommand {
             LogCommand.self, UICommand.self, VerifyCommand.self, BackupCommand.self, RestoreCommand.self,
             ExportCommand.self,
             PruneCommand.self, ReplayCommand.self, SalvageCommand.self, CompactCommand.self, RecordCommand.self,
-            CompletionCommand.self,
+            MarkNewCommand.self, ChooseCommand.self, CompletionCommand.self,
         ])
 }

@@ -1,9 +1,9 @@
 /// The state of a member's history and archive, for `/metrics`. Times are in nanoseconds since 1970 UTC; counts are
 /// since the process started.
 package struct ArchiverStatus: Equatable, Sendable {
-    /// The archive directory or the archive command.
+    /// The archive directory, the archive command or the remote.
     package struct Destination: Equatable, Sendable {
-        /// `dir` or `command`.
+        /// `dir`, `command` or `remote`.
         package var name: String
         /// The newest entry that has arrived; 0 if none has.
         package var index: UInt64 = 0
@@ -39,6 +39,10 @@ package struct ArchiverStatus: Equatable, Sendable {
     /// When this member last made and verified a backup or a base snapshot.
     package var backupTime: Int64?
     package var destinations: [Destination] = []
+    /// Whether `--initial-restore` names the remote; nil without one.
+    package var isReturnEnabled: Bool?
+    /// Nil without a remote, and until it is known.
+    package var returnOutlook: ReturnOutlook?
     /// The reason why a `forget` cannot remove the history yet, for an operator.
     package var forgettingObstacle: String?
 

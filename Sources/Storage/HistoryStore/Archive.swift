@@ -33,7 +33,7 @@ package struct Archive: Sendable {
     }
 
     /// Recognizes a name such as `TIMELINE.tar.gz`. A date parses as a timeline too, but is shorter than a cluster ID.
-    private static func timeline(packedIn name: String) -> Timeline? {
+    static func timeline(packedIn name: String) -> Timeline? {
         Timeline(String(name.prefix { $0 != "." })).flatMap { $0.cluster.value > UInt32.max ? $0 : nil }
     }
 

@@ -11,13 +11,17 @@ package struct HistorySettings: Equatable, Sendable {
     package var maxBytes: Int?
     package var archiveDirectory: String?
     package var archiveCommand: String?
+    /// Takes the place of `archiveCommand`.
+    package var archiveRemote: String?
+    /// Whether `--initial-restore` names `archiveRemote`.
+    package var returnsFromRemote = false
     package var archiveInterval = 60 * second
     /// 0 keeps everything in `archiveDirectory`.
     package var archiveRetention: Int64 = 0
 
     package init(retention: Int64 = 24 * 3600 * second) { self.retention = retention }
 
-    package var isArchiving: Bool { archiveDirectory != nil || archiveCommand != nil }
+    package var isArchiving: Bool { archiveDirectory != nil || archiveCommand != nil || archiveRemote != nil }
     package var isRecording: Bool { retention > 0 || isArchiving }
 
     /// The longest time for which the flush of a small write buffer is put off. With the flush itself, it stays within

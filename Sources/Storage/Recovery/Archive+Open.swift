@@ -13,6 +13,9 @@ extension Archive {
         }
         if let archive = Archive(path, source: source) { return archive }
         if FileOperations.isDirectory(path) { _ = try source.list(path) }
+        guard source.rclone == nil else {
+            throw .rejected("\(path) lists no data. A wrong password or path looks the same, so check both")
+        }
         guard !source.isRemote else {
             throw .rejected(
                 "--list-command printed no name of a segment or a base snapshot; make it print one name a line, without a directory"

@@ -19,8 +19,9 @@ struct MonitoringTests {
     }
 
     /// Three members with every optional metric, after a little traffic.
-    private static func cluster(in testDir: TestDirectory) throws -> LocalCluster {
-        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--metrics=extensive", "--auto-tls"])
+    private static func cluster(in testDir: TestDirectory, flags: [String] = []) throws -> LocalCluster {
+        let cluster = try LocalCluster(
+            ["a", "b", "c"], in: testDir, flags: ["--metrics=extensive", "--auto-tls"] + flags)
         for member in cluster.members {
             try FileManager.default.createDirectory(
                 atPath: testDir(member.name + "-archive"), withIntermediateDirectories: true)
@@ -44,7 +45,8 @@ struct MonitoringTests {
     @Test("docs/metrics.md lists exactly the metrics that a member serves, with their types")
     func tableMatchesServedMetrics() throws {
         let testDir = try TestDirectory()
-        let cluster = try Self.cluster(in: testDir)
+        let remote = ["--archive-remote=:local:" + testDir("remote"), "--archive-interval=2s"]
+        let cluster = try Self.cluster(in: testDir, flags: remote)
         let listed = try Self.table().filter { !["absent", "proxy"].contains($0.value.status) }.mapValues(\.type)
         var served: [String: String] = [:]
         // A busy member omits the number of keys.

@@ -15,7 +15,7 @@ struct PruneCommand: ParsableCommand {
             The paths of the files go to standard output, one a line. With --restore-command, --dry-run is required, and prints \
             the names for the store's own tool to remove.
             """
-    ).withExamples("/mnt/archive --retention 30d --dry-run", "/mnt/archive --retention 36h")
+    ).withExamples("/mnt/archive --retention 30d --dry-run", "--archive-remote s3:backups/prod --retention 36h")
 
     @Argument(help: ArgumentHelp("The archive, or one of its timeline directories.", valueName: "archive"))
     var archive: String?
@@ -42,9 +42,9 @@ struct PruneCommand: ParsableCommand {
             throw ValidationError("--retention: expected at least 1s, such as 30d")
         }
         guard (archive == nil) == remote.isGiven else {
-            throw ValidationError("expected either an archive or --restore-command")
+            throw ValidationError("expected either an archive or --restore-command or --archive-remote")
         }
-        guard dryRun || !remote.isGiven else {
+        guard dryRun || remote.restoreCommand == nil else {
             throw ValidationError("--restore-command cannot remove files; add --dry-run")
         }
     }
@@ -52,11 +52,11 @@ struct PruneCommand: ParsableCommand {
     func run() throws {
         let prefix = scratchDir.map { $0 + "/etclite" }
         let source = ArchiveSource(remote: try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
-        let archive = try Archive.require(archive ?? RemoteOptions.path, source: source)
+        let archive = try Archive.require(archive ?? remote.path, source: source)
         var files: [String] = []
         var problems: [String] = []
         for path in try timeline.map({ [try archive.open(timeline: $0).path] }) ?? archive.directories {
-            do { files += try prune(ArchivedTimeline(path, source: source)) } catch {
+            do { files += try prune(ArchivedTimeline(path, source: source), from: source) } catch {
                 problems.append(error.description)
                 Output.standardError("problem: \(error)")
             }
@@ -73,11 +73,11 @@ struct PruneCommand: ParsableCommand {
         guard problems.isEmpty else { throw ExitCode(1) }
     }
 
-    private func prune(_ timeline: ArchivedTimeline) throws(StorageError) -> [String] {
+    private func prune(_ timeline: ArchivedTimeline, from source: ArchiveSource) throws(StorageError) -> [String] {
         let pruning = try ArchivePruning(
             timeline, retention: nanoseconds, now: Int64(Date().timeIntervalSince1970 * 1e9),
             progress: common.progressReporter())
-        if !dryRun { try pruning.removeFiles() }
+        if !dryRun { try pruning.removeFiles(from: source) }
         let summary = pruning.kept.map {
             "\(dryRun ? "would remove" : "removed") \(count(pruning.files.count, "file")) before the verified base snapshot at \($0.label)"
         }

@@ -58,6 +58,9 @@ struct RecordCommand: ParsableCommand {
     @Option(help: ArgumentHelp("A directory that receives base snapshots and log segments.", valueName: "dir"))
     var archiveDir: String?
 
+    @Option(help: RemoteOptions.help)
+    var archiveRemote: String?
+
     @Option(
         help: ArgumentHelp(
             "Where to serve /metrics, /livez and /readyz, such as http://127.0.0.1:2389.", valueName: "urls"))
@@ -106,6 +109,9 @@ struct RecordCommand: ParsableCommand {
         settings.history = HistorySettings(retention: retention)
         settings.history.maxBytes = historyMaxBytes
         settings.history.archiveDirectory = archiveDir
+        try RemoteOptions.check(archiveRemote)
+        if archiveRemote != nil { try Rclone.locate() }
+        settings.history.archiveRemote = archiveRemote
         return settings
     }
 

@@ -14,6 +14,7 @@ struct RestoreCommand: ParsableCommand {
         usage: """
             etcliteutl restore <source> --data-dir <dir> [<options>]
             etcliteutl restore --archive <dir> [--to <when>] --data-dir <dir> [<options>]
+            etcliteutl restore --archive-remote <remote> [--to <when>] --data-dir <dir> [<options>]
             etcliteutl restore --restore-command <command> --list-command <command> --data-dir <dir> [<options>]
             """,
         discussion: """
@@ -93,8 +94,8 @@ struct RestoreCommand: ParsableCommand {
     @OptionGroup var common: CommonOptions
 
     func validate() throws {
-        guard [file, archive, remote.restoreCommand].count(where: { $0 != nil }) == 1 else {
-            throw ValidationError("expected either a source or --archive or --restore-command")
+        guard [file, archive, remote.restoreCommand, remote.archiveRemote].count(where: { $0 != nil }) == 1 else {
+            throw ValidationError("expected either a source or --archive or --restore-command or --archive-remote")
         }
         guard file == nil || until.to == nil && timeline == nil && !dryRun else {
             throw ValidationError("--to, --timeline and --dry-run require --archive")
@@ -117,7 +118,7 @@ struct RestoreCommand: ParsableCommand {
     }
 
     func run() throws {
-        if file == nil { return try restore(archive: archive ?? RemoteOptions.path) }
+        if file == nil { return try restore(archive: archive ?? remote.path) }
         guard let file, let dataDir else { return }
         let builder = try DirectoryBuilder(dataDir)
         let report = try StandardStreams.withInput(file, in: builder.scratch) { file in
@@ -149,6 +150,13 @@ struct RestoreCommand: ParsableCommand {
         let builder = dryRun ? nil : try dataDir.map { try DirectoryBuilder($0) }
         let prefix = builder.map { $0.scratch + "/files" }
         let source = ArchiveSource(remote: try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
+        var timeline = timeline
+        // For several members the latest timeline is no default, because it changes when the first of them starts.
+        if timeline == nil, source.rclone != nil, member.otherMembers.isEmpty,
+            case .restore(let latest) = RemoteListing(names: try source.list(archive)).verdict
+        {
+            timeline = latest.timeline.description
+        }
         let plan = try ArchiveRestore(
             archive, source: source, timeline: timeline, to: until.to, in: until.space, bump: bump)
         try plan.requireSharedBump(for: member)

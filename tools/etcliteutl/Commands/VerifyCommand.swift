@@ -1,6 +1,7 @@
 import ArgumentParser
 import Glibc
 import History
+import HistoryStore
 import OperatorText
 import Presentation
 import Recovery
@@ -46,11 +47,11 @@ struct VerifyCommand: ParsableCommand {
     @OptionGroup var remote: RemoteOptions
     @OptionGroup var common: CommonOptions
 
-    private var source: String { input ?? RemoteOptions.path }
+    private var source: String { input ?? remote.path }
 
     func validate() throws {
         guard (input == nil) == remote.isGiven else {
-            throw ValidationError("expected either a source or --restore-command")
+            throw ValidationError("expected either a source or --restore-command or --archive-remote")
         }
     }
 
@@ -97,18 +98,28 @@ struct VerifyCommand: ParsableCommand {
     }
 
     private func verifyByRestoring() throws -> Verdict {
+        let files = try remote.open(scratchPrefix: scratchDir.map { $0 + "/etclite" })
         let result = try StandardStreams.withInput(source, in: scratchDir) { path in
             try RestoreVerification(
-                path, remote: remote.open(scratchPrefix: scratchDir.map { $0 + "/etclite" }), timeline: timeline,
+                path, remote: files, timeline: timeline,
                 since: since, scratchParent: scratchDir, progress: common.progressReporter())
         }
         let details: JSONValue =
             result.timelines.isEmpty
             ? ["backup": result.backup?.json(file: source, bytes: FileOperations.size(source) ?? 0)]
             : ["timelines": result.timelines.map(\.json)]
-        var verdict = Verdict(details: details, notes: result.notices, problems: result.problems.map { ($0, nil) })
+        var notes = result.notices
+        var problems = result.problems
+        if let name = remote.archiveRemote, let files {
+            let listing = RemoteListing(names: files.names)
+            if case .restore(let latest) = listing.verdict, listing.ends[latest.timeline, default: 0] == 0 {
+                problems.append("all files of the latest timeline, \(latest.timeline), are missing")
+            }
+            if let obstacle = listing.obstacle(in: name) { notes.append("--initial-restore would wait: " + obstacle) }
+        }
+        var verdict = Verdict(details: details, notes: notes, problems: problems.map { ($0, nil) })
         verdict.rows = result.backup?.rows(file: source) ?? result.timelines.flatMap(\.rows)
-        guard !result.problems.isEmpty else { return verdict }
+        guard !problems.isEmpty else { return verdict }
         if result.hasNewerFormat {
             verdict.advice = "a file has a newer format; verify again with the newer etcliteutl"
         } else if result.timelines.isEmpty {
@@ -117,9 +128,10 @@ struct VerifyCommand: ParsableCommand {
             verdict.advice =
                 "replace corrupt and missing files from another copy of the archive or a member's history directory. "
                 + "To see what can still be restored, run:"
+            let flag = remote.archiveRemote == nil ? "--archive " : "--archive-remote "
             let flags =
-                remote.isGiven
-                ? "--restore-command ... --list-command ..." : "--archive " + SafeText.shellQuoted(source)
+                remote.restoreCommand != nil
+                ? "--restore-command ... --list-command ..." : flag + SafeText.shellQuoted(source)
             verdict.commands = ["etcliteutl restore \(flags) --dry-run"]
         }
         return verdict

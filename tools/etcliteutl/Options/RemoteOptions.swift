@@ -5,10 +5,14 @@ import HistoryStore
 import Recovery
 import StorageFiles
 
-/// The options that read an archive through shell commands.
+/// The options that read an archive through rclone or shell commands.
 struct RemoteOptions: ParsableArguments {
-    /// Stands for the archive's directory in messages.
-    static let path = "(remote)"
+    static var help: ArgumentHelp {
+        ArgumentHelp("The archive as a remote of rclone, such as s3:backups/prod.", valueName: "remote")
+    }
+
+    @Option(help: RemoteOptions.help)
+    var archiveRemote: String?
 
     @Option(help: ArgumentHelp("Shell command that fetches the archived file %f to the path %p.", valueName: "command"))
     var restoreCommand: String?
@@ -18,16 +22,32 @@ struct RemoteOptions: ParsableArguments {
             "Shell command that prints the names of the archived files, one a line.", valueName: "command"))
     var listCommand: String?
 
-    var isGiven: Bool { restoreCommand != nil }
+    var isGiven: Bool { archiveRemote != nil || restoreCommand != nil }
+
+    /// Stands for the archive's directory in messages.
+    var path: String { archiveRemote ?? "(remote)" }
+
+    /// It is no `transform`, because ArgumentParser would quote the value, which may contain a password.
+    static func check(_ remote: String?) throws {
+        if let remote, let problem = Rclone.problem(withRemote: remote) { throw ValidationError(problem) }
+    }
 
     func validate() throws {
-        guard isGiven == (listCommand != nil) else {
+        try Self.check(archiveRemote)
+        guard archiveRemote == nil || restoreCommand == nil else {
+            throw ValidationError("give either --archive-remote or --restore-command")
+        }
+        guard (restoreCommand != nil) == (listCommand != nil) else {
             throw ValidationError("give both --restore-command and --list-command")
         }
     }
 
     /// Lists the archive; nil without the options.
     func open(scratchPrefix: String?) throws -> ArchiveSource.Remote? {
+        if let archiveRemote {
+            let rclone = Rclone(archiveRemote, isInteractive: true)
+            return rclone.files(try rclone.list())
+        }
         guard let restoreCommand, let listCommand else { return nil }
         let listing: Data
         do {

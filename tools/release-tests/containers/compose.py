@@ -62,6 +62,7 @@ def exercise(members):
     check(members, "healed")
     assert "healed from" in third.log.read_text()
     assert third.execute("sqlite3", "-readonly", "data/member/tree.db", "PRAGMA quick_check") == "ok"
+    assert "rclone v" in third.execute("rclone", "version")
     third.execute("sh", "-c", "etcdctl snapshot save /tmp/saved.db && etcdutl snapshot status /tmp/saved.db")
 
 

@@ -19,6 +19,16 @@ package struct HistoryMetrics {
         )
         if let window = status.window { writeHistory(window, into: &page) }
         if !status.destinations.isEmpty { writeArchive(into: &page) }
+        if let isEnabled = status.isReturnEnabled {
+            page.writeMetric(
+                "etclite_archive_return_enabled", .gauge, isEnabled ? "1" : "0",
+                help: "Whether --initial-restore names the remote archive (1) or not (0).")
+        }
+        if let outlook = status.returnOutlook {
+            page.writeMetric(
+                "etclite_archive_return_blocked", .gauge, [("reason", outlook.rawValue, outlook == .clear ? "0" : "1")],
+                help: "Whether something keeps this cluster from returning from its remote archive (1) or not (0).")
+        }
     }
 
     private func seconds(_ nanoseconds: Int64) -> String { "\(Double(nanoseconds / 1_000_000) / 1000)" }

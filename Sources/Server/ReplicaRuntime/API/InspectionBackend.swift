@@ -110,6 +110,7 @@ package final class Inspection {
             status.copies = try directory.foreignFiles()
         } catch { throw .unreadable(error.description) }
         if let path = forgetter.settings.archiveDirectory { status.copies.append("the archive \(path)") }
+        if let remote = forgetter.settings.archiveRemote { status.copies.append("the archive \(remote)") }
         // The command itself may contain a password.
         if forgetter.settings.archiveCommand != nil {
             status.copies.append("the files that --archive-command has stored")

@@ -170,6 +170,11 @@ package final class ReplicaService: @unchecked Sendable {
             appendCounts: network.appendCounts, archiver: archiverStatus)
     }
 
+    /// Whether `--archive-remote` has received a base snapshot from this member, and so the records of its timeline.
+    package var hasUploadedBase: Bool {
+        archiverStatus.destinations.contains { $0.name == "remote" && $0.baseIndex > 0 }
+    }
+
     private var archiverStatus: ArchiverStatus {
         var status = files.archiveWorker?.status ?? ArchiverStatus()
         status.backupTime = [status.backupTime, files.backupTime].compactMap { $0 }.max()

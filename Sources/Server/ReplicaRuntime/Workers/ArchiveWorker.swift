@@ -159,7 +159,7 @@ package final class ArchiveWorker: @unchecked Sendable {
             if case .makeRoom(let bytes, let done) = $0 { (bytes: bytes, done: done) } else { nil }
         }
         for case .forget(let command, let done) in items { archiver.forget(command, done: done) }
-        ArchiveCommand.reapOrphans()
+        ChildProgram.reapOrphans()
         let time = ArchiverTime(monotonic: WallClock.monotonic, wall: WallClock.systemTime)
         archiver.isSuspended = shared.isSuspended.load(ordering: .relaxed)
         archiver.step(

@@ -13,6 +13,8 @@ struct Founding: Sendable {
         var isLeader: Bool
         /// The names of the voters, as far as the member has applied its log.
         var voters: [String]
+        /// See `ReplicaService.hasUploadedBase`.
+        var hasUploaded = false
     }
 
     enum Decision: Equatable {
@@ -25,6 +27,9 @@ struct Founding: Sendable {
     /// The request timeout. A reason to give up must hold this long, because an election in progress looks like a lost
     /// quorum.
     let timeout: Duration
+    /// Whether the cluster is founded from its remote archive. If it served clients and was lost before its first upload,
+    /// the next founding would repeat its revisions.
+    var awaitsUpload = false
 
     /// Blocks the main thread until the cluster is established, or the member gives it up.
     ///
@@ -98,6 +103,11 @@ struct Founding: Sendable {
         guard undecided.isEmpty else {
             return .wait(reason: "no confirmation yet from \(Self.advice(about: undecided, answers))")
         }
+        guard local.hasUploaded || !awaitsUpload else {
+            return .wait(
+                reason: "its timeline and a base snapshot have not reached --archive-remote; if that lasts, see the "
+                    + "warnings in this log")
+        }
         return .advance(to: .established)
     }
 
@@ -130,5 +140,6 @@ extension Founding.LocalState {
         let status = replica.status
         let voters = replica.members.filter { !$0.isLearner }.map(\.name)
         self.init(cluster: status.clusterID, stage: stage, isLeader: status.isLeader, voters: voters)
+        hasUploaded = replica.hasUploadedBase
     }
 }

@@ -15,26 +15,21 @@ enum InitialRestore {
     /// complete.
     static func run(_ configuration: ServerConfiguration, in directory: DataDirectory) throws(StorageError) {
         let source = configuration.initialRestore
-        let work = DataDirectory(path: directory.path + "/member.restored")
         guard !FileOperations.resolved(source).hasPrefix(FileOperations.resolved(directory.path) + "/member") else {
             throw .rejected("the restore would remove \(source); move it out of the data directory")
         }
         let log = Logger(label: "auto-join")
         log.notice("restoring \(source)")
-        try FileOperations.removeTree(work.path)
-        let builder = try DirectoryBuilder(work.path)
+        let builder = try makeBuilder(in: directory)
+        // An archive that cannot be listed must not pass for one without timelines.
+        if let archive = configuration.history.archiveDirectory, FileOperations.isDirectory(archive) {
+            _ = try FileOperations.list(archive)
+        }
         let files = ArchiveSource(remote: nil, scratchPrefix: builder.scratch + "/files")
         let archived = configuration.history.archiveDirectory.flatMap { Archive($0, source: files) }.map {
             TimelineEnds(of: $0)
         }
-        var member = Restore(
-            name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
-            token: Restore.randomToken(),
-            indexBump: TimelineEnds.bumpStep)
-        member.minRevision = max(archived?.safeRevision ?? 0, clockRevision)
-        member.marksCompacted = true
-        // The other members join this one.
-        member.isMembershipExplicit = true
+        let member = founder(configuration, minRevision: archived?.safeRevision ?? 0)
         var notices = archived?.notices ?? []
         if FileOperations.isDirectory(source) {
             if let timelines = Archive(source)?.directories, timelines.count > 1 {
@@ -48,6 +43,34 @@ enum InitialRestore {
             notices += try member.run(source, with: builder).notices
         }
         for notice in Set(notices).sorted() { log.warning("\(notice)") }
+        try install(in: directory)
+    }
+
+    /// The place of the restored member until it is installed.
+    static func workDirectory(in directory: DataDirectory) -> DataDirectory {
+        DataDirectory(path: directory.path + "/member.restored")
+    }
+
+    static func makeBuilder(in directory: DataDirectory) throws(StorageError) -> DirectoryBuilder {
+        let path = workDirectory(in: directory).path
+        try FileOperations.removeTree(path)
+        return try DirectoryBuilder(path)
+    }
+
+    /// The only member of the new cluster, which the others join.
+    static func founder(_ configuration: ServerConfiguration, minRevision: UInt64) -> Restore {
+        var member = Restore(
+            name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
+            token: Restore.randomToken(), indexBump: TimelineEnds.bumpStep)
+        member.minRevision = max(minRevision, clockRevision)
+        member.marksCompacted = true
+        member.isMembershipExplicit = true
+        return member
+    }
+
+    /// Moves the restored member into the open directory, and opens that again.
+    static func install(in directory: DataDirectory) throws(StorageError) {
+        let work = workDirectory(in: directory)
         try FoundingStage.provisional.record(in: work)
         try FileOperations.removeTree(directory.member)
         directory.unlock()

@@ -29,6 +29,8 @@ struct JoinStatus: Codable, Equatable, Sendable {
     var attempt: UInt64?
     /// Of an empty member: whether it has `--initial-restore`.
     var restores = false
+    /// Of an empty member: the remote archive, if that flag names it.
+    var remote: String?
 }
 
 /// The body of `POST /etclite/join`.

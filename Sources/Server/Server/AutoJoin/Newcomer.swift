@@ -18,6 +18,8 @@ struct Newcomer: Sendable {
     let mayFound: Bool
     /// `--initial-restore`; empty for none.
     let restorePath: String
+    /// The same, if it names `--archive-remote`.
+    let remote: String?
     /// The time without a call, on a port that the others can reach, that shows that no member counts on this one.
     let listeningTime: Duration
     let calls = PeerCalls()
@@ -32,7 +34,7 @@ struct Newcomer: Sendable {
     var status: JoinStatus {
         JoinStatus(
             sender: listed.own, initialCluster: listed.items, attempt: attempt.withLockedValue { $0 },
-            restores: !restorePath.isEmpty)
+            restores: !restorePath.isEmpty, remote: remote)
     }
 
     /// The handler of the peer port until the replica exists.
@@ -48,7 +50,7 @@ struct Newcomer: Sendable {
     /// Blocks until a cluster has admitted this member, or it may found one.
     ///
     /// - Throws: `CancellationError`.
-    func waitForCluster(using client: PeerClient) throws -> BootstrapCluster {
+    func waitForCluster(using client: PeerClient, archive: RemoteReturn?) throws -> BootstrapCluster {
         var log = WaitLog("this member is empty, and waits")
         let start = ContinuousClock.now
         var listeningSince = start + Self.maxAddressDelay
@@ -60,7 +62,9 @@ struct Newcomer: Sendable {
             if echo.status != nil { listeningSince = min(listeningSince, .now) }
             switch decide(answers) {
             case .found:
-                guard let obstacle = obstacleToFounding(echo: echo, listeningSince: listeningSince) else {
+                guard
+                    let obstacle = obstacleToFounding(echo: echo, listeningSince: listeningSince) ?? archive?.advance()
+                else {
                     return found()
                 }
                 log.report(obstacle)
@@ -119,6 +123,12 @@ struct Newcomer: Sendable {
             return .wait(
                 reason: "\(other.name) has --initial-restore, but this member founds the cluster; set that flag here")
         }
+        // Such a member would admit clients before the archive has the new timeline.
+        if let remote, let other = answers.first(where: { $0.status?.remote != remote }) {
+            return .wait(
+                reason: "\(other.name) does not return from \(remote); give all members the same --archive-remote and "
+                    + "--initial-restore")
+        }
         return .found
     }
 
@@ -141,7 +151,10 @@ struct Newcomer: Sendable {
         if listeningSince.duration(to: .now) < listeningTime {
             return "it listens for calls from members that are not listed"
         }
-        guard restorePath.isEmpty || FileOperations.exists(restorePath) else {
+        guard restorePath.isEmpty || remote != nil || FileOperations.exists(restorePath) else {
+            if restorePath.prefix(while: { $0 != "/" }).contains(":") {
+                return "--initial-restore names no file; for a remote, give it exactly the value of --archive-remote"
+            }
             return "\(restorePath) does not exist yet; copy the backup beside it, and then rename it"
         }
         return nil
@@ -185,6 +198,7 @@ extension Newcomer {
         self.init(
             listed: ListedMembers(configuration), peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
             mayFound: configuration.initialClusterState == .new, restorePath: configuration.initialRestore,
+            remote: configuration.history.returnsFromRemote ? configuration.initialRestore : nil,
             listeningTime: listeningTime)
     }
 }

@@ -60,9 +60,10 @@ struct EnvironmentVariables {
         }
         // etcd reads these two as well, but they have no effect once the command line is parsed.
         guard option.name != "version", option.name != "help" else { return }
-        // A URL has its password before an at sign.
+        // A URL has its password before an at sign, and a remote of rclone in a parameter.
         let isSecret =
             value.contains("@") || ["discovery-user", "discovery-password", "archive-command"].contains(option.name)
+            || value.contains("=") && ["archive-remote", "initial-restore"].contains(option.name)
         let shown = isSecret ? "***" : value
         if settings.source(of: option.name) == .flag {
             notices.log(

@@ -151,7 +151,8 @@ enum OptionTable {
         ),
         Option(
             "initial-restore", .text, "",
-            "Backup, etcd snapshot or archive from which --auto-join starts a new cluster."),
+            "Backup, etcd snapshot or archive from which --auto-join starts a new cluster; it may be the value of --archive-remote."
+        ),
         Option(
             "advertise-client-urls", .urls, "http://localhost:2379",
             "Comma-separated URLs at which clients reach this member."),
@@ -198,6 +199,9 @@ enum OptionTable {
             "archive-dir", .path, "",
             "Directory that receives base snapshots and log segments, for point-in-time recovery; members may share it."
         ),
+        Option(
+            "archive-remote", .text, "",
+            "Remote of rclone, such as s3:backups/prod, that receives base snapshots and log segments."),
         Option(
             "archive-retention", .durationWithDays, "0s",
             "How far back --archive-dir must be restorable, such as 30d; older files are removed. 0 keeps everything."),

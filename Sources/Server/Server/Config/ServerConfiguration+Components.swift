@@ -80,6 +80,8 @@ extension ServerConfiguration {
         }
         history.archiveDirectory = settings.given("archive-dir")
         history.archiveCommand = settings.given("archive-command")
+        history.archiveRemote = settings.given("archive-remote")
+        history.returnsFromRemote = history.archiveRemote == initialRestore
         history.archiveRetention = settings.duration("archive-retention")
         history.archiveInterval = settings.duration("archive-interval")
         return history

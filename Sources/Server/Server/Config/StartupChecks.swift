@@ -68,7 +68,13 @@ enum StartupChecks {
     private static func verifyHistory(_ settings: Settings) throws(StartupError) {
         guard settings.duration("archive-retention") == 0 || settings.isGiven("archive-dir") else {
             throw .verification(
-                "--archive-retention applies only to --archive-dir; for --archive-command, use etcliteutl prune")
+                "--archive-retention applies only to --archive-dir; for other archives, use etcliteutl prune")
+        }
+        if let remote = settings.given("archive-remote") {
+            if let problem = Rclone.problem(withRemote: remote) { throw .verification(problem) }
+            guard !settings.isGiven("archive-command") else {
+                throw .verification("--archive-remote takes the place of --archive-command; remove one of them")
+            }
         }
         for (name, allowsZero) in [
             ("history-retention", true), ("archive-retention", true), ("archive-interval", false),

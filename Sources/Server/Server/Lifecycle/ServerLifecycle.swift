@@ -7,6 +7,7 @@ import GRPCTransport
 import Glibc
 import GoCompat
 import HTTPTransport
+import HistoryStore
 import Logging
 import Members
 import NIOCore
@@ -94,6 +95,9 @@ final class ServerLifecycle: @unchecked Sendable {
         if configuration.locksMemory { MemoryLock.lock() }
         do {
             try directory.requireSupportedFormat()
+            if configuration.history.archiveRemote != nil {
+                do throws(StorageError) { try Rclone.locate() } catch { throw StartupError.fatal(error.description) }
+            }
             if configuration.joinsAutomatically, let member = environment[ProcessRestart.setAsideVariable] {
                 let path = try directory.setAside(as: member)
                 Logger(label: "auto-join").warning(
@@ -321,8 +325,12 @@ final class ServerLifecycle: @unchecked Sendable {
         if !isMember {
             // Before the cluster is asked to add this member.
             try directory.requireNoRemains()
-            let bootstrap = try resolveBootstrapCluster()
-            if !bootstrap.isJoining, !configuration.initialRestore.isEmpty {
+            let archive = RemoteReturn(configuration, in: directory)
+            if archive != nil { try configuration.verifyAutoJoinFlags() }
+            let bootstrap = try resolveBootstrapCluster(archive: archive)
+            if let archive {
+                if try archive.finish(isJoining: bootstrap.isJoining) { return try openReplica(clients, nil) }
+            } else if !bootstrap.isJoining, !configuration.initialRestore.isEmpty {
                 try configuration.verifyAutoJoinFlags()
                 do throws(StorageError) { try InitialRestore.run(configuration, in: directory) } catch {
                     // The usual advice is about a member's files, of which there are none.
@@ -399,7 +407,7 @@ final class ServerLifecycle: @unchecked Sendable {
     /// Determines the members of the cluster that this member bootstraps or joins.
     ///
     /// - Throws: `CancellationError` when a shutdown signal arrives.
-    private func resolveBootstrapCluster() throws -> BootstrapCluster {
+    private func resolveBootstrapCluster(archive: RemoteReturn?) throws -> BootstrapCluster {
         let log = Logger(label: "etcdserver")
         let client = peerClient
         if configuration.joinsAutomatically {
@@ -408,7 +416,7 @@ final class ServerLifecycle: @unchecked Sendable {
                 self.peerGate.open(newcomer.makeHandler())
                 self.peerListener?.secondaryProtocol = newcomer.calls.secondaryProtocol
             }.wait()
-            let cluster = try newcomer.waitForCluster(using: client)
+            let cluster = try newcomer.waitForCluster(using: client, archive: archive)
             Failpoint.hit("auto-join.admitted")
             return cluster
         }
@@ -455,7 +463,8 @@ final class ServerLifecycle: @unchecked Sendable {
 
     /// Blocks until the cluster is established. If the member gives it up, the process restarts.
     private func completeFounding(_ service: ReplicaService) throws {
-        let founding = Founding(listed: listed, timeout: .milliseconds(configuration.requestTimeoutMilliseconds))
+        var founding = Founding(listed: listed, timeout: .milliseconds(configuration.requestTimeoutMilliseconds))
+        founding.awaitsUpload = configuration.history.returnsFromRemote
         let reason = try founding.run(service, in: directory, using: peerClient) { stage in
             try loop.submit { self.joinEndpoint?.stage = stage }.wait()
         }

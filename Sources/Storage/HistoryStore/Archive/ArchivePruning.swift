@@ -84,6 +84,7 @@ package struct ArchivePruning: Sendable {
         throws(StorageError) -> (file: HistoryFile, time: Int64)?
     {
         var corrected: UInt64 = 0
+        timeline.source.expect(timeline.listed.filter { $0.precedes(base) })
         for file in timeline.listed.sorted(by: { ($0.end, $0.start) < ($1.end, $1.start) }) where file.precedes(base) {
             let time =
                 if file.isBase { try timeline.position(at: file.start)?.time } else {
@@ -98,7 +99,7 @@ package struct ArchivePruning: Sendable {
             if let time, time > limit { return (file, time) }
             guard time == nil, let error = timeline.failures[file], !error.isCorruption else { continue }
             // Another member may have pruned it meanwhile.
-            if !FileOperations.isAbsent(timeline.directory + "/" + file.name) {
+            if timeline.source.isRemote || !FileOperations.isAbsent(timeline.directory + "/" + file.name) {
                 throw .rejected(
                     "nothing was removed from \(timeline.path), because the age of \(file.name) is unknown: \(error). "
                         + "Fix that, or move the file out of the archive")
@@ -162,6 +163,26 @@ package struct ArchivePruning: Sendable {
             throw .rejected(
                 "nothing was removed from \(timeline.path), because the base snapshot at index \(index) could not be verified: "
                     + "\(error). Run \(remedy)")
+        }
+    }
+
+    /// Removes the files from the archive that `source` has read.
+    package func removeFiles(from source: ArchiveSource) throws(StorageError) {
+        guard let rclone = source.rclone else { return try removeFiles() }
+        // rclone goes by name, and so by the first index. A segment that lies within another must go before that one,
+        // or an interruption could leave it behind a gap.
+        var redundant: [String] = []
+        var chain: [HistoryFile] = []
+        for file in files.sorted(by: { ($0.start, $1.end) < ($1.start, $0.end) }) {
+            if file.isBase || file.end <= chain.last?.end ?? 0 {
+                redundant.append(file.name)
+            } else {
+                chain.append(file)
+            }
+        }
+        for names in [redundant, chain.map(\.name)] {
+            try rclone.remove(names, scratchPath: source.makeScratchPath())
+            Failpoint.hit("prune.removed")
         }
     }
 

@@ -224,6 +224,7 @@ package final class ArchivedTimeline {
     {
         if let whole { return whole }
         let touching = listed.filter { $0.start <= range.upperBound && $0.end >= range.lowerBound }
+        source.expect(touching)
         var items = [SegmentCatalog.Item]()
         var snapshots = [BaseSnapshot]()
         for (number, file) in touching.enumerated() where !file.isBase {

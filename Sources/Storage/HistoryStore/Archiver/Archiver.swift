@@ -37,7 +37,9 @@ package final class Archiver {
     private var hasCaughtUp = false
     /// Nothing is archived while this file exists. A founding that is given up would leave a timeline, among which the
     /// next `--initial-restore` could not choose.
-    private let foundingMark: String
+    private let holdingMark: String
+    /// Nil once the cluster is established.
+    private var foundingMark: String?
     private var isLoaded = false
     private var isStopping = false
     /// When the retention of the removed segments ends.
@@ -68,6 +70,7 @@ package final class Archiver {
         volume = directory.member
         transfer = directory.transfer
         foundingMark = MarkerFile.founding.path(in: directory)
+        holdingMark = (settings.returnsFromRemote ? MarkerFile.provisional : .founding).path(in: directory)
         memberDirectory = FilePresence([directory.member])
         forgottenEntry = min(directory.forgottenEntry, logEnd.value)
         maxBytes = settings.maxBytes ?? HistoryBudget.defaultMaxBytes(volumeBytes: FileOperations.volumeBytes(volume))
@@ -77,7 +80,8 @@ package final class Archiver {
         pruner = Pruner(archive: archive, retention: settings.archiveRetention, identity: writer.identity, host: host)
         baseMaker = BaseMaker(directory, archive: archive, identity: writer.identity, lock: lock, host: host)
         shippers = [
-            archive.map(Shipper.Destination.directory), settings.archiveCommand.map(Shipper.Destination.command),
+            archive.map(Shipper.Destination.directory),
+            (settings.archiveRemote ?? settings.archiveCommand).map(Shipper.Destination.command),
         ]
         .compactMap { $0 }.map { Shipper($0, settings, directory: directory, identity: writer.identity, host: host) }
         writer.setLimits(budget.limits(isArchiving: settings.isArchiving))
@@ -99,9 +103,11 @@ package final class Archiver {
         let progress = inventory.update(at: time, retention: settings.retention)
         reportInterruption(progress, at: now)
         if let index = mailbox.caughtUpIndex, index <= progress.state.index,
-            hasCaughtUp || !FileOperations.exists(foundingMark)
+            hasCaughtUp || !FileOperations.exists(holdingMark)
         {
             hasCaughtUp = true
+            if let mark = foundingMark, !FileOperations.exists(mark) { foundingMark = nil }
+            for shipper in shippers { shipper.isFounding = foundingMark != nil }
             let unfinished = progress.forgetting.entry > forgottenEntry ? progress.forgetting : nil
             for shipper in shippers { shipper.update(caughtUpAt: index, forgetting: unfinished) }
         }
@@ -235,7 +241,8 @@ package final class Archiver {
                 && $0.progress.needsBase(
                     contents, staged: baseMaker.staged, wallTime: time.wall, interval: settings.archiveBaseInterval)
         }
-        guard isDue && fits || isDueForArchive else { return }
+        let isDueForFounding = shippers.contains { $0.awaitsFirstBase && !contents.bases.contains(where: $0.awaits) }
+        guard isDue && fits || isDueForArchive || isDueForFounding else { return }
         baseMaker.start(for: fits ? .history : .archive, bytes: bytes, at: now)
     }
 
@@ -251,6 +258,8 @@ package final class Archiver {
         let archived = shippers.filter { $0.progress.base > 0 }.map(\.progress.baseTime).min()
         status.backupTime = baseMaker.lastMadeAt.map(time.wall(of:)) ?? status.baseTime ?? archived
         status.destinations = shippers.map { $0.status(contents, staged: baseMaker.staged, at: time.monotonic) }
+        status.isReturnEnabled = settings.archiveRemote == nil ? nil : settings.returnsFromRemote
+        status.returnOutlook = shippers.last?.returnOutlook
         if let pruner { status.destinations[0].failures += pruner.failures }
         var shortages: [HistoryShortage] = status.isLimitedBySize ? [.limitedBySize] : []
         if status.bytesNeededForBase > 0 { shortages.append(.noBaseFits) }

@@ -17,6 +17,8 @@ package enum ArchiverEvent: Sendable {
     case baseDoesNotFit(neededBytes: Int, allowedBytes: Int, isLimitedByDisk: Bool)
     case shippingFailed(destination: String, HistoryFile, StorageError, retrySeconds: Int64)
     case archiveUnusable(StorageError)
+    case remoteUnusable(StorageError)
+    case remoteEmptied(String)
     case shippingRecovered(destination: String)
     /// Retention has begun to remove segments that the destination lacks.
     case droppedUnarchived(destination: String, first: UInt64)
@@ -74,6 +76,10 @@ package enum ArchiverEvent: Sendable {
         case .shippingFailed(let destination, let file, let error, let seconds):
             "\(destination) failed for \(file.name): \(error); trying again in \(seconds) s"
         case .archiveUnusable(let error): "--archive-dir failed, and files wait in member/history: \(error)"
+        case .remoteUnusable(let error): "--archive-remote failed, which stops no write: \(error)"
+        case .remoteEmptied(let remote):
+            "\(remote) no longer lists what this member has uploaded; uploading the retained history and a base snapshot "
+                + "again. Check that rclone's password has not changed, and that no rule of the bucket removes files"
         case .shippingRecovered(let destination): "\(destination) works again"
         case .droppedUnarchived(let destination, let first):
             "the history is out of space, and drops entries from index \(first) on before \(destination) has archived them; "

@@ -11,6 +11,7 @@ import StorageFiles
 final class Shipper {
     enum Destination: Equatable {
         case directory(String)
+        /// The text of `--archive-command` or, if rclone takes its place, of `--archive-remote`.
         case command(String)
     }
 
@@ -38,6 +39,10 @@ final class Shipper {
     private var caughtUpIndex: UInt64 = 0
     /// False while a shutdown or a `forget` waits for the archive.
     var mayWaitForPeers = true
+    /// Whether the cluster admits no client until the remote has a base snapshot.
+    var isFounding = false
+    /// Nil unless the destination is `--archive-remote`.
+    private var survey: RemoteSurvey?
     private(set) var progress = ArchiveProgress()
     private var running: [Running] = []
     private var backoff = Backoff(from: .seconds(1), to: .seconds(30))
@@ -62,7 +67,12 @@ final class Shipper {
         self.settings = settings
         self.identity = identity
         self.host = host
-        status = ArchiverStatus.Destination(name: { if case .directory = destination { "dir" } else { "command" } }())
+        var name = "dir"
+        if case .command = destination {
+            name = settings.archiveRemote == nil ? "command" : "remote"
+            survey = settings.archiveRemote.map { RemoteSurvey(remote: $0, interval: settings.archiveInterval) }
+        }
+        status = ArchiverStatus.Destination(name: name)
         transfer = directory.transfer
         progressPath = "\(directory.history)/archive-\(status.name).progress"
     }
@@ -128,6 +138,10 @@ final class Shipper {
     var hasPeers: Bool { !peers.isEmpty }
     var isFailing: Bool { backoff.isFailing }
     var isRunning: Bool { !running.isEmpty }
+    var returnOutlook: ReturnOutlook? { survey != nil && isFailing ? .unreachable : survey?.outlook }
+
+    /// No segment precedes the base snapshot of a founding, so that its timeline can be restored as soon as it exists.
+    var awaitsFirstBase: Bool { isFounding && survey != nil && progress.base == 0 }
 
     /// Reads the progress of earlier processes, unless it is ahead of the Raft log because the databases were replaced.
     func load(logEnd: UInt64, at now: MonotonicTime) {
@@ -159,6 +173,18 @@ final class Shipper {
         else { return }
         waitingSince = now
         report(.failed("\(archive) has not responded for \(Self.hangSeconds) s; check its volume"))
+    }
+
+    /// Reports a listing that has failed, or that lacks what was uploaded.
+    private func checkRemote(stateIndex: UInt64, at now: MonotonicTime) {
+        guard let remote = survey?.remote, running.isEmpty else { return }
+        do throws(StorageError) {
+            // Starting over would let a `forget` erase writes that no archive has.
+            guard try survey?.collect(at: now) == true, forgetting == nil else { return }
+            host.report(.remoteEmptied(remote))
+            startOver(after: stateIndex)
+        } catch { host.report(.remoteUnusable(error)) }
+        status.failures += 1
     }
 
     /// Without the progress, the next process archives some files again, and takes those that are gone by then for a
@@ -219,6 +245,7 @@ final class Shipper {
             }
         }
         checkDirectory(at: time.monotonic)
+        checkRemote(stateIndex: stateIndex, at: time.monotonic)
         return unusable
     }
 
@@ -228,6 +255,7 @@ final class Shipper {
             "archive: only a closed file with a timeline is delivered")
         if isFailing { host.report(.shippingRecovered(destination: flag)) }
         endBackoff()
+        survey?.handleUpload(of: item, in: Timeline(cluster: identity.cluster, number: item.timeline))
         if !item.file.isBase {
             if item.start > progress.end, progress.end > 0 || isDropping {
                 if !isDropping { status.gaps += 1 }
@@ -251,7 +279,9 @@ final class Shipper {
     /// The oldest segment and the oldest base snapshot that the destination lacks, in log order.
     private func next(_ contents: HistoryContents, staged: HistoryItem?) -> [HistoryItem] {
         let base = (contents.bases + [staged].compactMap { $0 }).filter(awaits).min { $0.start < $1.start }
-        guard let segment = contents.segments.first(where: awaits) else { return [base].compactMap { $0 } }
+        guard !awaitsFirstBase, let segment = contents.segments.first(where: awaits) else {
+            return [base].compactMap { $0 }
+        }
         guard let base else { return [segment] }
         // A base snapshot does not wait for the segment in which it lies to be closed.
         return base.start <= segment.start || segment.file.isOpen ? [base, segment] : [segment, base]
@@ -286,6 +316,8 @@ final class Shipper {
     func start(_ contents: HistoryContents, staged: HistoryItem?, after previous: Shipper?, at time: ArchiverTime) {
         let now = time.monotonic
         guard now >= notBefore else { return }
+        let present = Timeline(cluster: identity.cluster, number: contents.timeline)
+        if !isFailing { survey?.startIfDue(for: present, progress, on: host, at: now) }
         for item in next(contents, staged: staged) {
             let isReady = !item.file.isOpen && item.timeline != Timeline.unassigned && previous?.awaits(item) != true
             let substitutes = substitutes(for: item)
@@ -318,8 +350,9 @@ final class Shipper {
                 running.append(Running(item: item, job: job))
             case .command:
                 guard isReady, running.isEmpty else { return }
+                let command = survey?.upload(of: item, present: present) ?? host.runCommand
                 let job = ArchiverJob(.archive, on: host) {
-                    [command = host.runCommand, transfer] (cancellation) throws(StorageError) in
+                    [transfer] (cancellation) throws(StorageError) in
                     try delivery.run(command, staging: transfer, cancellation)
                 }
                 running.append(Running(item: item, job: job))
@@ -344,6 +377,7 @@ final class Shipper {
 
     /// Ends the deliveries of a process that stops.
     func cancel(_ contents: HistoryContents) {
+        survey?.cancel()
         for delivery in running { delivery.job.cancellation.cancel() }
         guard let segment = contents.segments.first(where: awaits) else { return }
         host.report(.unarchivedAtShutdown(destination: flag, first: max(segment.start, progress.end) + 1))

@@ -1,0 +1,145 @@
+import HistoryStore
+import Logging
+import Primitives
+import Recovery
+import ReplicaRuntime
+import StorageFiles
+
+/// The founder's part of an `--initial-restore` that names the cluster's own remote archive. Confined to the main
+/// thread. See docs/architecture/remote-archive.md.
+final class RemoteReturn {
+    private let configuration: ServerConfiguration
+    private let directory: DataDirectory
+    private let rclone: Rclone
+    private let log = Logger(label: "auto-join")
+    /// The result of the last listing, and the time of the next.
+    private var waiting: (reason: String, until: ContinuousClock.Instant)?
+    /// The names of the data files, and the time since which none was added.
+    private var watched: (names: Set<String>, since: ContinuousClock.Instant, hasGrown: Bool)?
+    private var failure: (target: RemoteListing.Target, reason: String, until: ContinuousClock.Instant)?
+    /// An attempt may download the whole store.
+    private var backoff = Backoff(from: .seconds(5), to: .seconds(600))
+    /// The state that waits for `InitialRestore.install`.
+    private var restored: RemoteListing.Target?
+
+    private var remote: String { rclone.remote }
+    private var interval: Duration { .nanoseconds(configuration.history.archiveInterval) }
+
+    init?(_ configuration: ServerConfiguration, in directory: DataDirectory) {
+        guard configuration.history.returnsFromRemote else { return nil }
+        self.configuration = configuration
+        self.directory = directory
+        rclone = Rclone(
+            configuration.initialRestore, cancellation: CancellationToken(when: { Signals.isShutdownPending }))
+    }
+
+    /// Takes the next step, which may be the whole restore. Call it only when all listed members have just been empty.
+    ///
+    /// - Returns: The reason to wait; nil if the cluster may be founded now.
+    func advance() -> String? {
+        if let waiting, .now < waiting.until { return waiting.reason }
+        let start = ContinuousClock.now
+        let listed = Result<[String: Int], StorageError> { () throws(StorageError) in try rclone.list() }
+        let next = ContinuousClock.now + max(min(interval, .seconds(5)), start.duration(to: .now))
+        let reason: String?
+        switch listed {
+        case .success(let sizes): reason = advance(with: sizes, listedAt: start)
+        case .failure(let error): reason = error.description
+        }
+        waiting = reason.map { ($0, next) }
+        return reason
+    }
+
+    /// Ends the wait. Returns whether the data directory now has a restored member.
+    func finish(isJoining: Bool) throws(StorageError) -> Bool {
+        guard restored != nil, !isJoining else {
+            // A restore that was overtaken or killed has left a copy of the store.
+            let work = InitialRestore.workDirectory(in: directory).path
+            for path in [work, work + ".partial"] { try FileOperations.removeTree(path) }
+            return false
+        }
+        try InitialRestore.install(in: directory)
+        return true
+    }
+
+    private func advance(with sizes: [String: Int], listedAt time: ContinuousClock.Instant) -> String? {
+        let listing = RemoteListing(names: sizes.keys)
+        guard case .restore(let target) = listing.verdict else {
+            restored = nil
+            if let obstacle = listing.obstacle(in: remote) { return obstacle }
+            log.notice("\(remote) is marked as new and has no data, so the cluster starts empty")
+            return nil
+        }
+        if let reason = watch(Set(sizes.keys.filter { RemoteRecord(name: $0) == nil }), listedAt: time) {
+            return reason
+        }
+        if restored == target { return nil }
+        if let failure, failure.target == target, .now < failure.until { return failure.reason }
+        restored = nil
+        do throws(StorageError) {
+            try restore(target, of: listing, sizes: sizes)
+            restored = target
+            return "it checks that the members and the archive have not changed during the restore"
+        } catch {
+            let cause = error.commandMessage.split(separator: "\n").map { $0.drop { $0 == " " } }.joined(
+                separator: "; ")
+            let reason =
+                "cannot restore timeline \(target.timeline), and will try again: \(cause). Only if that cannot be "
+                + "repaired, accept the loss by naming an earlier index or another timeline: "
+                + RemoteListing.chooseCommand(remote, timeline: "\(target.timeline) --to INDEX")
+            failure = (target, reason, .now + backoff.recordFailure())
+            return reason
+        }
+    }
+
+    /// Returns the reason to wait until no file has been added for one interval.
+    private func watch(_ names: Set<String>, listedAt time: ContinuousClock.Instant) -> String? {
+        var state = watched ?? (names: names, since: .now, hasGrown: false)
+        if !names.isSubset(of: state.names) {
+            state = (names, .now, true)
+            restored = nil
+            failure = nil
+        }
+        watched = state
+        guard state.since.duration(to: time) < interval else { return nil }
+        guard state.hasGrown else {
+            return
+                "it watches \(remote) for \(interval.components.seconds) s, to see that no cluster still writes there"
+        }
+        return
+            "\(remote) is growing, so a running cluster may own it. If this one is to replace that cluster, stop the "
+            + "other; otherwise give this one another --archive-remote and --initial-restore"
+    }
+
+    private func restore(_ target: RemoteListing.Target, of listing: RemoteListing, sizes: [String: Int])
+        throws(StorageError)
+    {
+        let timeline = target.timeline
+        guard let index = target.index ?? listing.restorableEnds[timeline] else {
+            let all = listing.timelines.map(\.description).joined(separator: ", ")
+            throw .rejected("it has no base snapshot; the timelines are \(all)")
+        }
+        log.notice("restoring timeline \(timeline) of \(remote)")
+        let builder = try InitialRestore.makeBuilder(in: directory)
+        let source = ArchiveSource(remote: rclone.files(sizes), scratchPrefix: builder.scratch + "/files")
+        let plan = try ArchiveRestore(remote, source: source, timeline: timeline.description, to: .index(index))
+        if target.index == nil, let end = listing.ends[timeline], index < end {
+            let lost = Int128(plan.newest.time) - Int128(plan.target.time)
+            guard plan.newest.index == end, lost >= 0, lost <= configuration.history.archiveInterval else {
+                throw .rejected(
+                    "a gap follows \(plan.target.label), and would cost more than one --archive-interval: the entries "
+                        + "up to index \(end)")
+            }
+            log.warning("a gap costs the entries \(index + 1) to \(end), which span at most one --archive-interval")
+        }
+        let recorded = listing.recordedRevisions.values.max() ?? 0
+        let member = InitialRestore.founder(configuration, minRevision: recorded + TimelineEnds.bumpStep)
+        try plan.openFiles()
+        let defects = plan.notices
+        let report = try plan.run(as: member, with: builder)
+        for notice in defects + report.notices { log.warning("\(notice)") }
+        for error in report.replay.skipped { log.warning("not used: \(error)") }
+        let age = max(0, WallClock.systemTime - max(0, plan.target.time)) / HistorySettings.second
+        log.notice("restored timeline \(timeline) of \(remote) at \(plan.target.label), which is \(age) s old")
+    }
+}

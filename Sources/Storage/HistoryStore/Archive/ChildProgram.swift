@@ -1,0 +1,146 @@
+import Glibc
+import StorageFiles
+import Synchronization
+
+/// One run of a program that transfers the files of an archive.
+package struct ChildProgram {
+    struct Outcome {
+        /// As `waitpid` gives it.
+        fileprivate var status: Int32 = 0
+        var output: [UInt8] = []
+        /// The end of the standard error.
+        var messages: [UInt8] = []
+
+        var exitCode: Int32? { status & 0x7F == 0 ? status >> 8 : nil }
+
+        /// How the program ended; nil after a success.
+        var failure: String? {
+            guard let exitCode else { return "was killed by signal \(status & 0x7F)" }
+            return exitCode == 0 ? nil : "exited with status \(exitCode)"
+        }
+    }
+
+    /// Names the program in errors, because its arguments may contain a password.
+    let label: String
+    /// The first is the path of the program.
+    let arguments: [String]
+    /// Nil passes on that of this process.
+    var environment: [String]?
+    /// The time limit. A program without one shares the caller's terminal, and is interrupted from there.
+    let seconds: Int?
+    /// False adds the standard output to `messages`.
+    var keepsOutput = false
+
+    static let minSeconds = Failpoint.limit("ETCLITE_ARCHIVE_COMMAND_SECONDS", otherwise: 120)
+    private static let maxMessageBytes = 16 << 10
+
+    /// The number of programs that run. `reapOrphans` must not take the exit status of one.
+    private static let runningCount = Mutex(0)
+
+    /// Reaps what programs have left running. In a container the server is process 1, and inherits those processes.
+    package static func reapOrphans() {
+        guard getpid() == 1 else { return }
+        runningCount.withLock { count in while count == 0, waitpid(-1, nil, WNOHANG) > 0 {} }
+    }
+
+    /// One second for each 256 KiB.
+    static func seconds(toTransfer bytes: Int) -> Int { bytes >> 18 }
+
+    /// Splits at blanks and control characters.
+    static func words(in text: [UInt8]) -> [String] {
+        text.split { $0 <= 0x20 || $0 == 0x7F }.map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    /// Blocks until the program has ended.
+    func run(_ cancellation: CancellationToken) throws(StorageError) -> Outcome {
+        Self.runningCount.withLock { $0 += 1 }
+        defer { Self.runningCount.withLock { $0 -= 1 } }
+        // The writing ends stay open here too, so that `poll` waits when the program has closed them.
+        let output = try makeChannel()
+        defer { for end in output { close(end) } }
+        let messages = try makeChannel()
+        defer { for end in messages { close(end) } }
+        let pid = try spawn(output: keepsOutput ? output[1] : messages[1], messages: messages[1])
+        let start = SuspendingClock.now
+        var outcome = Outcome()
+        while true {
+            let ended = waitpid(pid, &outcome.status, WNOHANG)
+            guard ended >= 0 else { throw .failed("cannot wait for \(label): \(FileOperations.errorText(errno))") }
+            while let bytes = Self.read(output[0]) { outcome.output += bytes }
+            if let bytes = Self.read(messages[0]) {
+                outcome.messages = Array((outcome.messages + bytes).suffix(Self.maxMessageBytes))
+            }
+            if ended != 0 { return outcome }
+            if let seconds, cancellation.isCancelledAfterPause() || SuspendingClock.now > start + .seconds(seconds) {
+                kill(-pid, SIGKILL)
+                waitpid(pid, nil, 0)
+                let reason =
+                    cancellation.isCancelled ? "was cancelled" : "did not end within \(seconds) s and was killed"
+                throw .failed("\(label) \(reason)")
+            }
+            var requests = [output[0], messages[0]].map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) }
+            poll(&requests, 2, 20)
+        }
+    }
+
+    private func makeChannel() throws(StorageError) -> [Int32] {
+        var ends: [Int32] = [-1, -1]
+        guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0 else {
+            throw .failed("cannot start \(label): \(FileOperations.errorText(errno))")
+        }
+        return ends
+    }
+
+    /// Returns nil if nothing has arrived.
+    private static func read(_ descriptor: Int32) -> [UInt8]? {
+        let bytes = [UInt8](unsafeUninitializedCapacity: 1 << 18) { buffer, count in
+            count = max(0, recv(descriptor, buffer.baseAddress, buffer.count, Int32(MSG_DONTWAIT)))
+        }
+        return bytes.isEmpty ? nil : bytes
+    }
+
+    static func absolute(_ path: String) -> String {
+        guard !path.hasPrefix("/"), let directory = getcwd(nil, 0) else { return path }
+        defer { free(directory) }
+        return String(cString: directory) + "/" + path
+    }
+
+    /// Starts it without the caller's descriptors and signal settings. Its own process group lets a timeout kill
+    /// its children.
+    private func spawn(output: Int32, messages: Int32) throws(StorageError) -> pid_t {
+        var actions = posix_spawn_file_actions_t()
+        var attributes = posix_spawnattr_t()
+        posix_spawn_file_actions_init(&actions)
+        posix_spawnattr_init(&attributes)
+        defer {
+            posix_spawn_file_actions_destroy(&actions)
+            posix_spawnattr_destroy(&attributes)
+        }
+        posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
+        posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO)
+        posix_spawn_file_actions_adddup2(&actions, messages, STDERR_FILENO)
+        for descriptor in FileOperations.names(in: "/proc/self/fd").compactMap({ Int32($0) })
+        where descriptor > STDERR_FILENO && fcntl(descriptor, F_GETFD) & FD_CLOEXEC == 0 {
+            posix_spawn_file_actions_addclose(&actions, descriptor)
+        }
+        var none = sigset_t()
+        var all = sigset_t()
+        sigemptyset(&none)
+        sigfillset(&all)
+        posix_spawnattr_setsigmask(&attributes, &none)
+        posix_spawnattr_setsigdefault(&attributes, &all)
+        posix_spawnattr_setflags(
+            &attributes,
+            Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | (seconds == nil ? 0 : POSIX_SPAWN_SETPGROUP)))
+        let words: [UnsafeMutablePointer<CChar>?] = arguments.map { strdup($0) }
+        let variables: [UnsafeMutablePointer<CChar>?] = (environment ?? []).map { strdup($0) }
+        defer { for text in words + variables { free(text) } }
+        var pid: pid_t = 0
+        let result =
+            environment == nil
+            ? posix_spawn(&pid, arguments[0], &actions, &attributes, words + [nil], environ)
+            : posix_spawn(&pid, arguments[0], &actions, &attributes, words + [nil], variables + [nil])
+        guard result == 0 else { throw .failed("cannot start \(arguments[0]): \(FileOperations.errorText(result))") }
+        return pid
+    }
+}

@@ -1,0 +1,134 @@
+import History
+import StateStore
+import StorageFiles
+
+/// The timelines of a remote archive according to its names, and the rule for what a founder does with them. Does no
+/// I/O. See docs/architecture/remote-archive.md.
+package struct RemoteListing: Sendable {
+    package struct Target: Equatable, Sendable {
+        package let timeline: Timeline
+        /// Set if a person has chosen a moment.
+        package var index: UInt64?
+    }
+
+    package enum Verdict: Equatable, Sendable {
+        case startEmpty
+        case restore(Target)
+        /// There is no timeline, and nothing proves that there never was one.
+        case noData
+        case noLatestTimeline
+    }
+
+    /// The last index of each timeline; 0 if it is known to exist, but no file tells an index.
+    package private(set) var ends: [Timeline: UInt64] = [:]
+    /// The last index that follows a base snapshot, or the first entry, without a gap.
+    package private(set) var restorableEnds: [Timeline: UInt64] = [:]
+    /// A name that belongs to no timeline, and so suggests a wrong path.
+    package private(set) var foreignName: String?
+    /// The revisions of the `timeline` records.
+    package private(set) var recordedRevisions: [Timeline: UInt64] = [:]
+    private var records: Set<RemoteRecord> = []
+    private var seenEnds: [Timeline: [Timeline: UInt64]] = [:]
+    private var lastChoice: UInt64 = 0
+    let count: Int
+
+    /// - Parameter names: That of a directory ends with a slash.
+    package init(names: some Collection<String>) {
+        count = names.count
+        var files: [Timeline: [HistoryFile]] = [:]
+        // Newer versions of rclone leave such a file when an upload is interrupted.
+        for name in names where !name.hasSuffix(".partial") {
+            if let file = HistoryFile(name: name) ?? HistoryFile(extendedName: name), let timeline = file.prefix {
+                files[timeline, default: []].append(file)
+            } else if let record = RemoteRecord(name: name) {
+                add(record)
+            } else if let timeline = Archive.timeline(packedIn: String(name.prefix { $0 != "/" })) {
+                ends[timeline] = 0
+            } else {
+                foreignName = min(name, foreignName ?? name)
+            }
+        }
+        for (timeline, files) in files { measure(timeline, files) }
+    }
+
+    private mutating func add(_ record: RemoteRecord) {
+        records.insert(record)
+        switch record {
+        case .newArchive: break
+        case .seen(let observer, let other, let end):
+            let known = seenEnds[observer]?[other] ?? 0
+            seenEnds[observer, default: [:]][other] = max(known, end)
+        case .timeline(let timeline, let revision):
+            ends[timeline] = 0
+            recordedRevisions[timeline] = max(revision, recordedRevisions[timeline] ?? 0)
+        case .chosen(let number, _, _, _): lastChoice = max(lastChoice, number)
+        }
+    }
+
+    private mutating func measure(_ timeline: Timeline, _ files: [HistoryFile]) {
+        var end: UInt64 = 0
+        var isRestorable = true
+        for file in files.sorted(by: { $0.start < $1.start }) {
+            isRestorable = file.isBase || isRestorable && file.start <= end
+            end = max(end, min(file.end, UInt64(Int64.max)))
+            if isRestorable { restorableEnds[timeline] = end }
+        }
+        ends[timeline] = end
+    }
+
+    package var timelines: [Timeline] { ends.keys.sorted { $0.description < $1.description } }
+
+    /// Whether the archive has nothing, except perhaps its mark.
+    package var isUnused: Bool { ends.isEmpty && foreignName == nil && records.isSubset(of: [.newArchive]) }
+
+    package var verdict: Verdict {
+        guard !ends.isEmpty else { return isUnused && records.contains(.newArchive) ? .startEmpty : .noData }
+        var targets = chosenTargets
+        if targets.isEmpty { targets = timelines.filter { unseen(by: $0).isEmpty }.map { Target(timeline: $0) } }
+        return targets.count == 1 ? .restore(targets[0]) : .noLatestTimeline
+    }
+
+    /// The `seen` records that the timeline lacks for being the latest.
+    package func unseen(by timeline: Timeline) -> [RemoteRecord] {
+        ends.compactMap { other, end in
+            let isSeen = seenEnds[timeline]?[other].map { $0 >= end } ?? false
+            return other == timeline || isSeen ? nil : RemoteRecord.seen(by: timeline, other: other, end: end)
+        }
+    }
+
+    /// The effect of a return on the cluster that has this timeline now.
+    package func outlook(for timeline: Timeline) -> ReturnOutlook {
+        switch verdict {
+        case .startEmpty, .noData: return .empty
+        case .noLatestTimeline: return .noLatestTimeline
+        case .restore(let target):
+            guard target == Target(timeline: timeline) else { return .otherTimeline }
+            return restorableEnds[timeline] == ends[timeline] ? .clear : .gap
+        }
+    }
+
+    // MARK: Choices
+
+    /// The record that makes this the state to restore, until the archive changes.
+    ///
+    /// - Parameter index: Nil for the end of the timeline, however far that grows.
+    package func choice(of timeline: Timeline, at index: UInt64?) -> RemoteRecord {
+        let target = Target(timeline: timeline, index: index)
+        return .chosen(number: lastChoice + 1, timeline, index: index ?? 0, digest: digest(for: target))
+    }
+
+    /// The last choice, unless it has lapsed. There are several if people chose at the same moment.
+    private var chosenTargets: [Target] {
+        records.compactMap { record -> Target? in
+            guard case .chosen(lastChoice, let timeline, let index, let recorded) = record else { return nil }
+            let target = Target(timeline: timeline, index: index == 0 ? nil : index)
+            return recorded == digest(for: target) ? target : nil
+        }
+    }
+
+    /// Covers the ends of all timelines of which the target discards something.
+    private func digest(for target: Target) -> UInt64 {
+        let discarded = timelines.filter { $0 != target.timeline || target.index != nil }
+        return UInt64(ArchiveProgress.checksum([], discarded.map { "\($0) \(ends[$0] ?? 0)\n" }.joined()))
+    }
+}

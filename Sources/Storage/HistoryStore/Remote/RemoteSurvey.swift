@@ -1,0 +1,84 @@
+import Codec
+import History
+import StateStore
+import StorageFiles
+
+/// A running member's knowledge of its remote archive, which it lists from time to time.
+struct RemoteSurvey {
+    private struct Running {
+        let job: ArchiverJob<RemoteListing>
+        let timeline: Timeline
+        /// As of the start, because the listing may lack what was uploaded since.
+        let progress: ArchiveProgress
+    }
+
+    let remote: String
+    private let interval: Int64
+    private var running: Running?
+    /// The start of the next listing. It is `max` while one runs, unless an upload has outdated that one.
+    private var dueAt = MonotonicTime.min
+    /// The timeline whose records the archive is known to have.
+    private var recorded: Timeline?
+    /// Nil until it is known.
+    private(set) var outlook: ReturnOutlook?
+
+    init(remote: String, interval: Int64) {
+        self.remote = remote
+        self.interval = min(interval, 3600 * HistorySettings.second)
+    }
+
+    /// The upload of a file, with the records of its timeline if those may be missing.
+    ///
+    /// - Parameter present: The member's timeline. An earlier one must not record that it has seen its successor.
+    func upload(of item: HistoryItem, present: Timeline) -> ArchiverHost.Command {
+        let mayLackRecords = item.timeline == present.number && recorded != present
+        let revision = UInt64(clamping: KeySpace.allCases.map(item.range.end.revision(of:)).max() ?? 0)
+        return { [remote] (path, name, cancellation) throws(StorageError) in
+            let rclone = Rclone(remote, cancellation: cancellation)
+            guard mayLackRecords else { return try rclone.upload(path, as: name) }
+            let listing = RemoteListing(names: try rclone.list().keys)
+            guard listing.recordedRevisions[present] == nil else { return try rclone.upload(path, as: name) }
+            for record in listing.unseen(by: present) { try rclone.add(record) }
+            try rclone.upload(path, as: name)
+            try rclone.add(.timeline(present, revision: revision))
+        }
+    }
+
+    mutating func handleUpload(of item: HistoryItem, in timeline: Timeline) {
+        if recorded != timeline || item.file.isBase || outlook == .unreachable { dueAt = .min }
+        recorded = timeline
+    }
+
+    mutating func startIfDue(
+        for timeline: Timeline, _ progress: ArchiveProgress, on host: ArchiverHost, at now: MonotonicTime
+    ) {
+        guard running == nil, now >= dueAt, timeline.number != Timeline.unassigned else { return }
+        dueAt = .max
+        let job = ArchiverJob<RemoteListing>(.archive, on: host) { [remote] (cancellation) throws(StorageError) in
+            RemoteListing(names: try Rclone(remote, cancellation: cancellation).list().keys)
+        }
+        running = Running(job: job, timeline: timeline, progress: progress)
+    }
+
+    /// Collects a finished listing.
+    ///
+    /// - Returns: Whether the archive can no longer restore what this member has uploaded.
+    mutating func collect(at now: MonotonicTime) throws(StorageError) -> Bool {
+        guard let finished = running, let result = finished.job.result else { return false }
+        running = nil
+        var intervals = 1
+        defer { dueAt = min(dueAt, now + Int64(intervals) * interval) }
+        outlook = .unreachable
+        let listing = try result.get()
+        let timeline = finished.timeline
+        let progress = finished.progress
+        outlook = progress.lastIndex(of: timeline.number) == nil ? nil : listing.outlook(for: timeline)
+        // A request lists about 1,000 names, so the listings cost about as many requests as the uploads.
+        intervals = min(1 + listing.count / 1000, outlook == .clear ? 60 : 5)
+        if outlook != nil, listing.recordedRevisions[timeline] == nil { recorded = nil }
+        let restorableEnd = listing.restorableEnds[timeline] ?? 0
+        return progress.timeline == timeline.number && progress.isRestorable && restorableEnd < progress.end
+    }
+
+    func cancel() { running?.job.cancellation.cancel() }
+}

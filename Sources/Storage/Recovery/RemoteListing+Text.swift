@@ -1,0 +1,28 @@
+import HistoryStore
+import OperatorText
+import StorageFiles
+
+extension RemoteListing {
+    /// The reason why no cluster can be founded from this listing, and the command that decides; nil if one can.
+    package func obstacle(in remote: String) -> String? {
+        switch verdict {
+        case .startEmpty, .restore: return nil
+        case .noData where isUnused:
+            return
+                "\(remote) lists no data. A wrong password or path looks the same, so check both first. Only if this "
+                + "cluster is new, run: etcliteutl mark-new --archive-remote \(SafeText.shellQuoted(remote))"
+        case .noData:
+            return "\(remote) lists no data, but has \(foreignName ?? "the records of an earlier cluster"). Check the "
+                + "path and the password; give a new cluster a path of its own"
+        case .noLatestTimeline:
+            let list = timelines.map { "\($0) ends at index \(ends[$0] ?? 0)" }.joined(separator: ", ")
+            return "no timeline of \(remote) has seen all the others, and one may belong to a cluster that still runs "
+                + "(\(list)). This command decides, and without --timeline compares them: "
+                + Self.chooseCommand(remote, timeline: "ID")
+        }
+    }
+
+    package static func chooseCommand(_ remote: String, timeline: String) -> String {
+        "etcliteutl choose --archive-remote \(SafeText.shellQuoted(remote)) --timeline \(timeline)"
+    }
+}

@@ -1,0 +1,103 @@
+import History
+import Raft
+import StateStore
+import StorageFiles
+import Testing
+
+@testable import HistoryStore
+
+/// The rules of docs/architecture/remote-archive.md on names alone. Tests/Models/remote_archive.py has real members.
+@Suite struct RemoteListingTests {
+    private let a = Timeline(cluster: ClusterID(0xAAAA_AAAA_AAAA), number: 1)
+    private let b = Timeline(cluster: ClusterID(0xBBBB_BBBB_BBBB), number: 2)
+
+    private func log(_ timeline: Timeline, _ first: UInt64, _ last: UInt64) -> String {
+        HistoryFile(.segment(first: first, last: last), member: MemberID(1), prefix: timeline, isCompressed: true).name
+    }
+
+    private func base(_ timeline: Timeline, _ index: UInt64) -> String {
+        HistoryFile(.base(index: index), member: MemberID(1), prefix: timeline, isCompressed: true).name
+    }
+
+    private func verdict(_ names: [String]) -> RemoteListing.Verdict { RemoteListing(names: names).verdict }
+
+    private func restores(_ timeline: Timeline, at index: UInt64? = nil) -> RemoteListing.Verdict {
+        .restore(RemoteListing.Target(timeline: timeline, index: index))
+    }
+
+    /// B was restored from the end of A.
+    private var twoTimelines: [String] { [log(a, 1, 90), "seen.\(b).\(a).90", base(b, 92), "timeline.\(b).500"] }
+
+    @Test func onlyTheMarkAloneAllowsAnEmptyStart() {
+        #expect(verdict([]) == .noData)
+        #expect(verdict(["new-archive"]) == .startEmpty)
+        for name in twoTimelines + ["prod/", "\(a)/", "\(a).tar.gz", base(a, 5) + ".age"] {
+            #expect(verdict(["new-archive", name]) != .startEmpty, "\(name)")
+        }
+    }
+
+    @Test func latestTimelineHasSeenTheEndsOfAllOthers() {
+        #expect(verdict(twoTimelines) == restores(b))
+        #expect(verdict(twoTimelines + [log(a, 80, 90), log(b, 93, 99)]) == restores(b))
+        #expect(verdict(twoTimelines + [log(a, 91, 91)]) == .noLatestTimeline)
+        #expect(verdict(twoTimelines + ["seen.\(a).\(b).92"]) == .noLatestTimeline)
+        #expect(verdict([log(a, 1, 90), base(b, 92)]) == .noLatestTimeline)
+    }
+
+    @Test func interruptedFirstUploadLeavesALatestTimeline() {
+        let verdicts = (1...4).map { verdict(Array(twoTimelines.prefix($0))) }
+        #expect(verdicts == [restores(a), restores(a), restores(b), restores(b)])
+    }
+
+    @Test func timelineThatLostItsFilesIsNotPassedOver() {
+        let listing = RemoteListing(names: twoTimelines.filter { $0 != base(b, 92) })
+        #expect(listing.verdict == restores(b) && listing.restorableEnds[b] == nil)
+    }
+
+    @Test func choiceLapsesWhenItWouldDiscardUnseenWrites() {
+        let whole = twoTimelines + [RemoteListing(names: twoTimelines).choice(of: a, at: nil).name]
+        #expect(verdict(whole + [log(a, 91, 95)]) == restores(a))
+        #expect(verdict(whole + [log(b, 93, 95)]) == restores(b))
+        let moment = whole + [RemoteListing(names: whole).choice(of: a, at: 70).name]
+        #expect(verdict(moment) == restores(a, at: 70))
+        #expect(verdict(moment + [log(a, 91, 95)]) == .noLatestTimeline)
+    }
+
+    @Test func simultaneousChoicesDecideNothing() {
+        let choices = [a, b].map { RemoteListing(names: twoTimelines).choice(of: $0, at: nil).name }
+        #expect(verdict(twoTimelines + choices) == .noLatestTimeline)
+    }
+
+    @Test func gapCountsUntilABaseFollowsIt() {
+        let names = [log(a, 1, 10), log(a, 12, 20), log(a, 21, 30)]
+        #expect(RemoteListing(names: names).restorableEnds[a] == 10)
+        #expect(RemoteListing(names: names).outlook(for: a) == .gap)
+        #expect(RemoteListing(names: names + [base(a, 15)]).outlook(for: a) == .clear)
+    }
+
+    /// Later releases must read these names, and compute the same digest.
+    @Test func namesOfRecordsAreStable() {
+        let names = twoTimelines + ["chosen.1.\(a).70.6285144842586320339"]
+        #expect(verdict(names) == restores(a, at: 70))
+        for name in ["new-archive.x", "timeline.\(a).05", "timeline.\(a).\(UInt64.max)", "seen.\(a).1", ""] {
+            #expect(RemoteRecord(name: name) == nil, "\(name)")
+        }
+    }
+
+    @Test func remoteIsNeitherALocalPathNorHasParameters() {
+        for text in ["s3:a/b", "c:", ":local:/a,b"] { #expect(Rclone.problem(withRemote: text) == nil, "\(text)") }
+        for text in ["", "a/b", "/a:b", ":s3", "-v:", ":s3,key=x:b", "s3://b"] {
+            #expect(Rclone.problem(withRemote: text) != nil, "\(text)")
+        }
+    }
+
+    @Test(arguments: [
+        "bad key hunter2", #"for ":sftp,user=u,pass='my hunter3':a":"#, "Get https://u:hunter3@host/a:",
+        #"Get "https://host/a?sv=1&sig=hunter3":"#,
+    ])
+    func errorOfRcloneKeepsItsCauseButNoSecret(text: String) {
+        let output = "2027/01/03 15:42:01 DEBUG : hunter4\n2027/01/03 15:42:01 Failed \(text) denied\n\tstatus 403\n"
+        let message = RcloneEnvironment(["AWS_SECRET_ACCESS_KEY": "hunter2"]).lastError(in: Array(output.utf8))
+        #expect(message.hasPrefix("Failed") && message.hasSuffix("denied status 403") && !message.contains("hunter"))
+    }
+}

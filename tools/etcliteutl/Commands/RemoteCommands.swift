@@ -1,0 +1,72 @@
+import ArgumentParser
+import HistoryStore
+import Recovery
+import StorageFiles
+
+struct MarkNewCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "mark-new", abstract: "Allow a cluster to start empty from a remote archive that has no data.",
+        discussion: """
+            With a wrong password or path, an archive that has data looks empty too, so check both first.
+            A cluster whose --initial-restore names an empty archive waits for this mark. It has no effect once there is data.
+            """
+    ).withExamples("--archive-remote s3:backups/prod")
+
+    @Option(help: RemoteOptions.help)
+    var archiveRemote: String
+
+    func validate() throws { try RemoteOptions.check(archiveRemote) }
+
+    func run() throws {
+        let rclone = Rclone(archiveRemote, isInteractive: true)
+        guard RemoteListing(names: try rclone.list().keys).isUnused else {
+            throw StorageError.rejected(
+                "\(archiveRemote) is not empty. A cluster needs no mark to return from its data; to start empty, "
+                    + "use another path")
+        }
+        try rclone.add(.newArchive)
+        Output.print("marked \(archiveRemote) as new: a cluster may start empty while it has no data")
+    }
+}
+
+struct ChooseCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "choose", abstract: "Choose the state that --initial-restore takes from a remote archive.",
+        discussion: """
+            Adds a record to the archive, and deletes nothing. The choice lapses when another timeline grows or begins. \
+            With --to it also lapses when the chosen one grows, so stop the members first.
+            """
+    ).withExamples("--archive-remote s3:backups/prod --to '1h ago'")
+
+    @Option(help: RemoteOptions.help)
+    var archiveRemote: String
+
+    @Option(help: ArgumentHelp("The timeline to restore. If there are several, omit it to list them.", valueName: "id"))
+    var timeline: String?
+
+    @OptionGroup var until: TargetOptions
+
+    @Option(help: ArgumentHelp("Where to put the downloads. Defaults to TMPDIR or /tmp.", valueName: "dir"))
+    var scratchDir: String?
+
+    func validate() throws { try RemoteOptions.check(archiveRemote) }
+
+    func run() throws {
+        let rclone = Rclone(archiveRemote, isInteractive: true)
+        let sizes = try rclone.list()
+        let source = ArchiveSource(remote: rclone.files(sizes), scratchPrefix: scratchDir.map { $0 + "/etclite" })
+        let listing = RemoteListing(names: sizes.keys)
+        let plan = try ArchiveRestore(archiveRemote, source: source, timeline: timeline, to: until.to, in: until.space)
+        // The restore does not count a timeline that has lost all its files.
+        guard timeline != nil || listing.timelines == [plan.timeline] else {
+            throw StorageError.rejected(
+                "\(archiveRemote) has lost the files of a timeline; to accept that, add --timeline \(plan.timeline)")
+        }
+        try rclone.add(listing.choice(of: plan.timeline, at: until.to == nil ? nil : plan.target.index))
+        let state = until.to == nil ? "at its end, which is now" : "at"
+        Output.print("chose timeline \(plan.timeline) \(state) \(plan.target.label)")
+        Output.print(
+            "a cluster whose members are all empty restores that, unless \(until.to == nil ? "another" : "any") "
+                + "timeline grows first")
+    }
+}
