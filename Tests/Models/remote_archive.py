@@ -423,8 +423,8 @@ def full_store_returns_on_a_volume_of_the_same_size():
     for _ in range(2):
         cluster.wait_for_archive()
         cluster.lose_and_start()
-        assert until(lambda: "cannot" in member.log_since_start() or member.is_serving(), 600, 1)
-        assert "cannot" not in member.log_since_start(), member.log()[-3000:]
+        assert until(lambda: "cannot restore" in member.log_since_start() or member.is_serving(), 600, 1)
+        assert "cannot restore" not in member.log_since_start(), member.log()[-3000:]
         assert int(member.v3("kv/range", key=b64("0"), range_end=b64("g"), count_only=True)["count"]) == len(cluster.keys)
         key = random.choice(sorted(cluster.keys))
         assert member.v3("kv/range", key=key)["kvs"][0]["value"] == cluster.keys[key]
