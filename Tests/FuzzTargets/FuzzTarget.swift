@@ -18,6 +18,7 @@ package struct FuzzTarget: Sendable, CustomStringConvertible {
         .http1, .http2, .protobuf, .transaction, .json, .webSocket, .peerFrames, .peerMessages, .backup, .segment,
         .etcdFiles,
         .etcdImport, .routes, .certificate, .revocationList, .salvage, .kubernetes, .http2Client, .changes,
+        .remoteListing,
     ]
 }
 
