@@ -109,6 +109,18 @@ struct BrowserObjectTests {
         #expect(try command(view, pod).contains(#/namespace shop --until \d+ --source/#))
     }
 
+    @Test func editOfAnObjectOffersKubeRevertAndItsDeletionUndelete() throws {
+        for replicas in [1, 2] { try put("deployments/shop/web", "Deployment", ["spec": ["replicas": replicas]]) }
+        let view = try open()
+        let before = try view.index("@5") - 1
+        let revert = "etclitectl kube revert deployments web -n shop --since \(before)"
+        #expect(try command(view, "key=/k/deployments/shop/web&at=\(before)") == revert + " --etcd-prefix /k")
+        #expect(try command(view, "undo=next&at=\(before)") == revert + " --until \(before + 1) --etcd-prefix /k")
+        try delete("deployments/shop/web")
+        let offered = try command(view, "undo=next&at=\(view.index("@6") - 1)")
+        #expect(offered == "etclitectl kube undelete deployments web -n shop --etcd-prefix /k")
+    }
+
     @Test func accidentHasTheCommandOfKubeDeletedWhichUndoesIt() throws {
         for path in ["roles/shop/a", "roles/shop/b", "events/shop/e"] { try put(path, "Role") }
         let view = try open()

@@ -126,6 +126,32 @@ struct BrowserViewTests {
         #expect(deleted["text"] as? String == "two" && deleted["warning"] != nil)
     }
 
+    @Test func goingBeforeAChangeOffersToUndoOnlyThatChange() throws {
+        _ = try client.put("/app/later", "x")
+        for key in ["/d/xa", "/d/xb"] { _ = try server.client().put(key, "v") }
+        _ = try server.client().request("DELETE", "/v2/keys/d?recursive=true")
+        let view = try BrowserView(testDir("data"), in: testDir)
+        func command(before index: Int, api: String = "v3") throws -> String {
+            try view.query("moment?api=\(api)&prefix=&undo=next&at=\(index - 1)")["command"] as? String ?? ""
+        }
+        let put = try view.index("@3")
+        #expect(try command(before: put) == "etclitectl revert /app/a --to \(put - 1) --until \(put) --exact")
+        let last = try #require(view.query("moment")["index"] as? Int)
+        #expect(try command(before: last, api: "v2") == "etclitectl revert /d --to \(last - 1) --v2 --until \(last)")
+
+        let deletion = try view.index("@5")
+        let offered = try command(before: deletion)
+        #expect(offered == "etclitectl revert /app/ --to \(deletion - 1) --until \(deletion)")
+        _ = try InspectOutput(port: server.port, offered.components(separatedBy: " ").dropFirst() + ["--yes"])
+        #expect(try client.range("/app/").states.map(\.value) == ["two", "three", "x"])
+    }
+
+    @Test(.enabled(if: Program.isInstalled("chromium"), "needs chromium"))
+    func chromiumShowsTheDeletionOfAPrefixAsOneRow() throws {
+        let page = try BrowserView(testDir("data"), in: testDir).document("tab=history")
+        #expect(page.contains(">2 keys: /app/a … /app/it's/b<"), "\(page)")
+    }
+
     @Test func backupShowsItsLastState() throws {
         for key in ["/d/x", "/d-e"] { _ = try server.client().put(key, "v") }
         try server.stop()

@@ -33,9 +33,11 @@ struct TimelineQueries {
     }
 
     /// The moment, the selection, and the command that reverts the one to the other.
-    func moment(isDeletedOnly: Bool) throws(HistoryError) -> JSONValue {
+    func moment(isDeletedOnly: Bool, undoesNextEntry: Bool) throws(HistoryError) -> JSONValue {
         let position = try scope.changes.position(at: scope.index)
-        let (purpose, command) = try UndoAdvice(scope: scope).advice(isDeletedOnly: isDeletedOnly)
+        let undo = UndoAdvice(scope: scope)
+        let forEntry = undoesNextEntry ? try undo.adviceForNextEntry() : nil
+        let (purpose, command) = if let forEntry { forEntry } else { try undo.advice(isDeletedOnly: isDeletedOnly) }
         var selection = scope.name.isEmpty ? "All \(scope.space.name) keys" : KeyFormat.format(scope.name)
         if scope.layout != nil, scope.name.isEmpty { selection = "The whole cluster" }
         if let namespace = scope.namespace {

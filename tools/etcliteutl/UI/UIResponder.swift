@@ -112,7 +112,8 @@ final class UIResponder: HTTPResponder {
                 of: query.number("id"), from: query.number("from"))
         case "api/timeline": return try scope().narrowingChanges { try TimelineQueries(scope: $0).timeline() }
         case "api/moment":
-            return try TimelineQueries(scope: scope()).moment(isDeletedOnly: query.text("tab") == "deleted")
+            return try TimelineQueries(scope: scope()).moment(
+                isDeletedOnly: query.text("tab") == "deleted", undoesNextEntry: query.text("undo") == "next")
         case "api/seek":
             return try scope().narrowingChanges {
                 try TimelineQueries(scope: $0).seek(isEarlier: query.text("step") == "earlier")

@@ -2,6 +2,7 @@ import FoundationEssentials
 import GoCompat
 import History
 import Kubernetes
+import MVCC
 import OperatorText
 import Presentation
 import StorageFiles
@@ -14,7 +15,10 @@ struct UndoAdvice {
 
     func advice(isDeletedOnly: Bool) throws(HistoryError) -> Advice {
         guard let layout = scope.layout else { return revert(isDeletedOnly: isDeletedOnly) }
-        if let object = scope.object, !object.isEphemeral, let advice = try undelete(object, layout) { return advice }
+        if let object = scope.object, !object.isEphemeral {
+            if let advice = try undelete(object, at: scope.index, layout) { return advice }
+            if !scope.isPrefix, let advice = try revertFields(of: object, upTo: nil, layout) { return advice }
+        }
         guard scope.isPrefix else { return revert(isDeletedOnly: false) }
         // A revert of many objects would also revive those that were deleted on purpose.
         let namespace = scope.parents.first.flatMap(layout.namespace(ofSelector:)) ?? scope.namespace ?? ""
@@ -24,13 +28,66 @@ struct UndoAdvice {
         )
     }
 
-    private func undelete(_ object: ObjectKey, _ layout: ObjectLayout) throws(HistoryError) -> Advice? {
+    /// The command that undoes only what the log entry after the moment did to the selection; nil if there is none.
+    func adviceForNextEntry() throws(HistoryError) -> Advice? {
+        guard scope.index < scope.window.upperBound else { return nil }
+        let entry = scope.index + 1
+        var common: [UInt8]?
+        var count = 0
+        try scope.changes.visitChanges(of: scope.keys, after: scope.index, upTo: entry) { change in
+            // A v2 prefix is a whole path, so the common one ends at the last slash that all of these share.
+            let key = change.key + (scope.space == .v2 ? [UIScope.slash] : [])
+            common = zip(common ?? key, key).prefix { $0.0 == $0.1 }.map(\.0)
+            count += 1
+            return true
+        }
+        guard var name = common else { return nil }
+        if let layout = scope.layout, count == 1, let object = layout.object(name), !object.isEphemeral {
+            if let advice = try undelete(object, at: entry, layout) { return advice }
+            return try revertFields(of: object, upTo: entry, layout)
+        }
+        if scope.space == .v2 { name = Array(name[..<(name.lastIndex(of: UIScope.slash) ?? 0)]) }
+        let words = revertWords(name) + ["--until", "\(entry)"] + (count == 1 ? ["--exact"] : [])
+        return ("To undo only this change (it shows a preview and asks first):", command(words))
+    }
+
+    /// Nil unless the object was readable at the moment, and has been edited since.
+    ///
+    /// - Parameter entry: The last change to undo; nil for all.
+    private func revertFields(of object: ObjectKey, upTo entry: UInt64?, _ layout: ObjectLayout) throws(HistoryError)
+        -> Advice?
+    {
+        let end = entry ?? scope.window.upperBound
+        guard scope.view.kind != .backup, scope.index < end, let name = Self.arguments(naming: object) else {
+            return nil
+        }
+        let keys = KeySelection(.v3, KeyRange(layout.bytes(object)))
+        let page = try scope.changes.differences(of: keys, after: scope.index, upTo: end, limit: PageLimit())
+        guard let edit = page.differences.first, let before = edit.before, before.created == edit.after?.created,
+            ObjectMetadata(before.value) != nil
+        else { return nil }
+        var words = ["kube", "revert"] + name + ["--since", "\(scope.index)"]
+        if entry != nil || needsSource || end < scope.view.lastIndex { words += ["--until", "\(end)"] }
+        let subject = entry == nil ? "that people changed after this moment" : "of this change"
+        return ("To put back the fields \(subject) (it shows a preview and asks first):", command(words))
+    }
+
+    /// The kind, the name and the namespace; nil if one is unsafe.
+    private static func arguments(naming object: ObjectKey) -> [String]? {
+        let name = [object.isNamespace ? "namespace" : object.isCRD ? "crd" : object.qualifiedResource, object.name]
+        guard name.allSatisfy(isSafeArgument) else { return nil }
+        if object.namespace.isEmpty { return name }
+        return isSafeArgument(object.namespace) ? name + ["-n", object.namespace] : nil
+    }
+
+    private func undelete(_ object: ObjectKey, at index: UInt64, _ layout: ObjectLayout) throws(HistoryError) -> Advice?
+    {
         var subject = object
         var until = scope.view.lastIndex
         var purpose = "To bring it back, if the cluster has lost it"
         if scope.view.kind != .backup {
             let end = scope.window.upperBound
-            until = try isDeleted(object, at: scope.index, layout) ? scope.index : end
+            until = try isDeleted(object, at: index, layout) ? index : end
             guard try isDeleted(object, at: until, layout) else { return nil }
             purpose = "To bring it back, with all that its deletion took along"
             let containers = [
@@ -44,13 +101,8 @@ struct UndoAdvice {
                 until = end
             }
         }
-        let namespace = subject.namespace.isEmpty ? [] : [subject.namespace]
-        let name = [
-            subject.isNamespace ? "namespace" : subject.isCRD ? "crd" : subject.qualifiedResource, subject.name,
-        ]
-        guard (name + namespace).allSatisfy(Self.isSafeArgument) else { return nil }
+        guard let name = Self.arguments(naming: subject) else { return nil }
         var words = ["kube", "undelete"] + name
-        if !namespace.isEmpty { words += ["-n"] + namespace }
         // A source may end before the cluster does, so the command names the deletion that the page shows. A backup
         // shows none: the deletion is after its last index.
         if needsSource && scope.view.kind != .backup || until < scope.view.lastIndex {
@@ -70,16 +122,19 @@ struct UndoAdvice {
         if scope.view.kind == .directory, scope.index == scope.view.lastIndex {
             return ("Go back on the timeline to get the command that reverts the selection to that moment.", nil)
         }
-        var name = scope.space == .v2 && scope.name.isEmpty ? "/" : KeyFormat.format(scope.name)
-        if !name.isEmpty, !Self.isSafeArgument(name) { name = "X'\(Hex.encoded(scope.name, uppercase: true))'" }
-        var words = ["revert", name, "--to", "\(scope.index)"]
-        if scope.space == .v2 { words.append("--v2") }
+        var words = revertWords(scope.name)
         if !scope.isPrefix { words.append("--exact") }
         if isDeletedOnly { words.append("--deleted-only") }
         let purpose =
             isDeletedOnly
             ? "To bring back the keys of this moment that are absent now" : "To revert the selection to this moment"
         return (purpose + " (it shows a preview and asks first):", command(words))
+    }
+
+    private func revertWords(_ key: [UInt8]) -> [String] {
+        var name = scope.space == .v2 && key.isEmpty ? "/" : KeyFormat.format(key)
+        if !name.isEmpty, !Self.isSafeArgument(name) { name = "X'\(Hex.encoded(key, uppercase: true))'" }
+        return ["revert", name, "--to", "\(scope.index)"] + (scope.space == .v2 ? ["--v2"] : [])
     }
 
     /// Quoting does not cover a word that `etclitectl` takes for a flag, or control characters, which act when they are

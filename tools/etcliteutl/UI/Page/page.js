@@ -5,7 +5,8 @@
 const $ = (id) => document.getElementById(id);
 const clock = (time) => (time ? time.slice(0, 19).replace("T", " ") + " UTC" : "");
 
-// The view, as in the URL's fragment: api, at, key or prefix, tab, search and heartbeats. Without `at` it shows the latest state.
+// The view, as in the URL's fragment: api, at, undo, key or prefix, tab, search and heartbeats. Without `at` it shows the latest state.
+// With `undo`, which ends at any other moment, the offered command undoes only the log entry after `at`.
 let view = {};
 // The parameters with which each part of the page was drawn last.
 let drawn = {};
@@ -59,7 +60,7 @@ const currentTab = () => (tabs().includes(view.tab) ? view.tab : defaultTab());
 const readFragment = () => Object.fromEntries(location.hash.slice(1).split("&").filter(Boolean).map((pair) => pair.split("=")));
 
 function go(changes, method = "pushState") {
-  history[method](null, "", "#" + encode({ api: view.api, ...readFragment(), ...changes }));
+  history[method](null, "", "#" + encode({ api: view.api, ...readFragment(), ...("at" in changes && { undo: null }), ...changes }));
   draw();
 }
 
@@ -107,7 +108,7 @@ async function drawParts() {
     });
   };
   await part("timeline", selected, drawTimeline, "bars", "ticks");
-  await part("moment", [selected, view.at, view.tab].join(), drawMoment, "time", "position", "selection", "purpose", "command");
+  await part("moment", [selected, view.at, view.undo, view.tab].join(), drawMoment, "time", "position", "selection", "purpose", "command");
   await part("panel", showsAccidents ? "accidents" : [selected, view.at, view.tab, $("secrets").checked].join(), drawPanel, "panel");
   await part("tree", [selected, view.at, view.search].join(), drawTree, "tree");
 }
@@ -150,7 +151,7 @@ async function drawTimeline() {
 }
 
 async function drawMoment() {
-  const moment = await get("moment", { ...selection(), tab: currentTab() });
+  const moment = await get("moment", { ...selection(), tab: currentTab(), undo: view.undo });
   // The moment lies in another window, or the member has applied more.
   if (moment.index < timeline.start || moment.index > timeline.end) await drawTimeline();
   shownIndex = moment.index;
@@ -280,6 +281,11 @@ function fieldLine(line) {
   return [element("span", "field", name), line.slice(name.length) + "\n"];
 }
 
+const origin = (change) => [
+  element("span", "dim", `${change.author} · ${clock(change.time)} · ${change.position}`),
+  link("Go to before", () => go({ at: change.index - 1, undo: "next" }), ""),
+];
+
 function changeRow(change) {
   const lines = change.diff.map((line) =>
     element("div", { "+": "added", "-": "deleted", "@": "dim" }[line[0]], ...(line[0] === "~" ? fieldLine(line) : [line])));
@@ -289,8 +295,7 @@ function changeRow(change) {
       element("span", "grow mono",
         view.key == null && link(change.key.label, () => go({ ...target(change.key), tab: "history" })),
         (view.key != null || !lines.length) && element("span", "", change.summary)),
-      element("span", "dim", `${change.author} · ${clock(change.time)} · ${change.position}`),
-      link("Go to before", () => go({ at: change.index - 1 }), "")),
+      ...origin(change)),
     view.key == null && lines.length && element("div", "mono", change.summary), element("pre", "", ...lines));
   row.classList.toggle("brief", !lines.length);
   row.open = view.key != null && change.kind === "changed";
@@ -310,6 +315,26 @@ function groupedRows(changes) {
     (rows.length > 1 ? element("details", "run", element("summary", "row dim", `${rows.length} status updates`), ...rows) : rows[0]));
 }
 
+// The deletions of one log entry become one row that can be opened. An entry may continue on the next page.
+function entryRows(page, from) {
+  const runs = [];
+  for (const change of page.items) {
+    const last = runs.at(-1)?.[0];
+    if (last?.index === change.index && last.kind === "deleted" && change.kind === "deleted") runs.at(-1).push(change);
+    else runs.push([change]);
+  }
+  return runs.map((run) => {
+    const [first] = run;
+    if (run.length === 1) return changeRow(first);
+    const isCut = page.next?.startsWith(`${first.index}.`) && !page.next.endsWith(".0");
+    const count = `${run.length}${from?.startsWith(`${first.index}.`) ? " more" : ""} keys${isCut ? " so far" : ""}`;
+    return element("details", "run",
+      element("summary", "row", element("span", "tag deleted", first.label),
+        element("span", "grow mono", `${count}: ${run.at(-1).key.label} … ${first.key.label}`), ...origin(first)),
+      ...run.map(changeRow));
+  });
+}
+
 // The rows of a page, and a button that replaces itself with those of the next one.
 function withMore(rows, page, load) {
   if (page.next == null) return rows;
@@ -323,7 +348,8 @@ function withMore(rows, page, load) {
 
 async function changeRows(name, from) {
   const page = await get(name, { ...selection(), from });
-  return withMore(isKubernetes() ? groupedRows(page.items) : page.items.map(changeRow), page, (next) => changeRows(name, next));
+  const rows = isKubernetes() ? groupedRows(page.items) : name === "history" ? entryRows(page, from) : page.items.map(changeRow);
+  return withMore(rows, page, (next) => changeRows(name, next));
 }
 
 async function changeList(name, heading, none) {
