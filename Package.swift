@@ -364,7 +364,7 @@ let targets: [Target] = [
         [
             "GoCompat", "TestCertificates", "Ctl", "InspectCtl", "Utl", "OperatorText", "Discovery", "EtcdProto",
             "GRPCTransport",
-            "History",
+            "History", "InspectProto",
             "HTTPTransport", "TLS",
             protobuf,
         ] + nio + [nioHTTP]),

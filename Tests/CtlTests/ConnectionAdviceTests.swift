@@ -4,7 +4,7 @@ import Testing
 @Suite("Reaching a cluster that requires TLS")
 struct ConnectionAdviceTests {
     /// The files are empty, so a command that loads them fails with their path. The short timeout ends any other.
-    @Test func onlyKubeCommandsWithoutConnectionSettingsUseKubeadmsCertificates() async throws {
+    @Test func onlyKubeAndStatusWithoutConnectionSettingsUseKubeadmsCertificates() async throws {
         let directory = FileManager.default.temporaryDirectory.appending(path: "etclite-kubeadm-\(UUID().uuidString)")
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(at: directory) }
@@ -26,6 +26,8 @@ struct ConnectionAdviceTests {
             "\(text)")
         #expect(await !errors("kube", "deleted", "--endpoints", "other:2379").contains("kubeadm"))
         #expect(await !errors("kube", "deleted", environment: ["ETCDCTL_ENDPOINTS": "other:2379"]).contains("kubeadm"))
+        #expect(await errors("status") == text)
+        #expect(await !errors("status", "--endpoints", "other:2379").contains("kubeadm"))
         #expect(await !errors("lease", "grant").contains("kubeadm"))
     }
 

@@ -74,6 +74,12 @@ struct OwnCommandTests {
         #expect(await !run("undelete /k", as: "etcdctl", api: api).err.contains("kube"))
     }
 
+    @Test(arguments: ["", "2", "3"], ["ui", "backup"])
+    func commandOfTheRecoveryToolPointsToIt(api: String, command: String) async {
+        #expect(await run(command + " file", api: api).err.contains("etcliteutl " + command))
+        #expect(await !run(command + " file", as: "etcdctl", api: api).err.contains("etcliteutl"))
+    }
+
     @Test(arguments: [true, false])
     func lsWithoutAResultPointsToV3UnlessV2WasChosen(exists: Bool) async throws {
         let empty = #"{"action":"get","node":{"key":"/app","dir":true}}"#

@@ -16,6 +16,8 @@ package struct ArchiverStatus: Equatable, Sendable {
         /// Whether it has a base snapshot, or the first entry, and all entries from there to `index`.
         package var isRestorable = false
         package var failures: UInt64 = 0
+        /// When `failures` last grew.
+        package var failureTime: Int64?
         package var gaps: UInt64 = 0
 
         package init(name: String) { self.name = name }
@@ -38,6 +40,8 @@ package struct ArchiverStatus: Equatable, Sendable {
     package var bytesNeededForBase = 0
     /// When this member last made and verified a backup or a base snapshot.
     package var backupTime: Int64?
+    /// `--archive-interval`, in nanoseconds.
+    package var archiveInterval: Int64 = 0
     package var destinations: [Destination] = []
     /// Whether `--initial-restore` names the remote; nil without one.
     package var isReturnEnabled: Bool?

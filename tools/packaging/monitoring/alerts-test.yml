@@ -278,3 +278,23 @@ tests:
       - expr: count by (job) (ALERTS{alertname="EtcliteRecorderNewTimeline",alertstate="firing"})
         eval_time: 90m
         exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'etclite_archive_return_blocked{job="bad",reason="gap"}', values: 1x60}
+      - {series: 'etclite_archive_return_enabled{job="bad"}', values: 1x60}
+      - {series: 'etclite_archive_return_blocked{job="good",reason="gap"}', values: 1x60}
+      - {series: 'etclite_archive_return_enabled{job="good"}', values: 0x60}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteReturnBlocked",alertstate="firing"})
+        eval_time: 50m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'etclite_archive_lag_seconds{job="bad"}', values: 500x60}
+      - {series: 'etclite_archive_interval_seconds{job="bad"}', values: 60x60}
+      - {series: 'etclite_archive_lag_seconds{job="good"}', values: 500x60}
+      - {series: 'etclite_archive_interval_seconds{job="good"}', values: 600x60}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteArchiveBehind",alertstate="firing"})
+        eval_time: 50m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]

@@ -20,6 +20,8 @@ struct ProgramName: Sendable, CustomStringConvertible {
         guard !isOfEtcd else { return "" }
         switch command {
         case "ls": return "\nTo list the v3 keys, run: \(self) get PREFIX --prefix --keys-only"
+        case "ui": return "\nThe browser view reads a data directory, a backup or an archive. Run: etcliteutl ui PATH"
+        case "backup": return "\nTo back up into a file, run: etcliteutl backup --endpoints URL FILE"
         case "undelete":
             return "\nFor Kubernetes objects, run: \(self) kube undelete --since '10m ago'"
                 + "\nFor other keys, run: \(self) revert PREFIX --to '10m ago' --deleted-only"

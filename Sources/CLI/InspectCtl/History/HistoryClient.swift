@@ -29,7 +29,7 @@ final class HistoryClient: HistorySource {
     /// The members that have answered.
     private(set) var members: [Member] = []
     /// The reasons why other members have not.
-    private var problems: [String] = []
+    private(set) var problems: [String] = []
     /// The endpoints that have not been asked yet.
     private var candidates: [V3.Endpoint] = []
     private let console: Console
@@ -79,11 +79,11 @@ final class HistoryClient: HistorySource {
 
     /// Asks all remaining members for their windows. Returns false if there were none.
     @discardableResult
-    func askAllMembers() async -> Bool {
+    func askAllMembers(timeout: Duration? = nil) async -> Bool {
         let endpoints = candidates
         candidates = []
         let results: [Result<Inspect.Status, _>] = await connection.callAll(
-            statusPath, Inspect.Request(), at: endpoints)
+            statusPath, Inspect.Request(), at: endpoints, timeout: timeout)
         for (endpoint, result) in zip(endpoints, results) {
             switch result {
             case .success(let status): add(Member(endpoint: endpoint, status: status))

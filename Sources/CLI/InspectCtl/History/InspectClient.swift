@@ -22,18 +22,34 @@ struct InspectClient: Sendable {
 
     /// - Parameter usesToken: Whether to log in to the v3 API. Otherwise a password is sent with each request.
     init(_ invocation: V3.Invocation, usesToken: Bool) async throws {
-        if usesToken {
-            v3 = try await invocation.connect()
-            password = nil
-        } else {
-            v3 = try await invocation.unauthenticatedClient()
-            password = try invocation.credentials().map { "Basic " + Data("\($0):\($1)".utf8).base64EncodedString() }
-        }
+        let v3 = try await usesToken ? invocation.connect() : invocation.unauthenticatedClient()
+        try self.init(invocation, v3, basicUser: usesToken ? nil : invocation.credentials(), usesToken: usesToken)
+    }
+
+    /// - Parameter basicUser: The user whose password is sent with each request.
+    init(_ invocation: V3.Invocation, _ v3: V3.Client, basicUser: V3.Credentials?, usesToken: Bool) throws {
+        self.v3 = v3
+        password = basicUser.map(Self.basicAuthorization)
         sendsToken = usesToken || invocation.keySpace == .v3
         let consistency = invocation.flags.string("consistency")
         guard ["", "l", "s"].contains(consistency) else { throw CommandError(v3: "--consistency must be l or s") }
         isSerializable = consistency == "s"
         queryTimeout = invocation.options.hasCommandTimeout ? invocation.options.commandTimeout : .seconds(60)
+    }
+
+    static func basicAuthorization(_ user: V3.Credentials) -> String {
+        "Basic " + Data("\(user.name):\(user.password)".utf8).base64EncodedString()
+    }
+
+    static func url(_ path: String, at endpoint: V3.Endpoint) -> HTTPURL {
+        let base = endpoint.url.target.hasSuffix("/") ? String(endpoint.url.target.dropLast()) : endpoint.url.target
+        return endpoint.url.with(target: base + path)
+    }
+
+    /// The endpoint for a member's URL, which has no path. With one, a server could make this client call any route of
+    /// any host.
+    static func advertisedEndpoint(_ url: String) -> V3.Endpoint? {
+        (try? V3.Invocation.endpoint(url, scheme: "")).flatMap { ["", "/"].contains($0.url.target) ? $0 : nil }
     }
 
     /// The value of the Authorization header.
@@ -47,10 +63,9 @@ struct InspectClient: Sendable {
     )
         async throws(Inspect.Failure) -> Response
     {
-        let base = endpoint.url.target.hasSuffix("/") ? String(endpoint.url.target.dropLast()) : endpoint.url.target
         var message = HTTPClientRequest(
             method: "POST",
-            url: endpoint.url.with(target: base + path + (isSerializable ? Inspect.serializableQuery : "")),
+            url: Self.url(path + (isSerializable ? Inspect.serializableQuery : ""), at: endpoint),
             body: Array(Inspect.encode(request)))
         let deadline = ContinuousClock.now + (timeout ?? queryTimeout)
         var mayLogIn = true
@@ -150,10 +165,9 @@ struct InspectClient: Sendable {
 
     /// The given endpoints and the advertised URLs of the peers, except `endpoint`, which reported them.
     func otherEndpoints(than endpoint: V3.Endpoint, _ origin: Inspect.Origin) -> [V3.Endpoint] {
-        // Credentials that were sent over TLS are never sent without it. A member's URL has no path; with one, a server
-        // could make this client post to any route of any host.
-        let advertised = origin.peers.flatMap(\.clientURLs).compactMap { try? V3.Invocation.endpoint($0, scheme: "") }
-            .filter { ($0.url.isEncrypted || !endpoint.url.isEncrypted) && ["", "/"].contains($0.url.target) }
+        // Credentials that were sent over TLS are never sent without it.
+        let advertised = origin.peers.flatMap(\.clientURLs).compactMap(Self.advertisedEndpoint)
+            .filter { $0.url.isEncrypted || !endpoint.url.isEncrypted }
         var others: [V3.Endpoint] = []
         for other in v3.endpoints + advertised
         where !([endpoint] + others).contains(where: { $0.url.address == other.url.address }) {

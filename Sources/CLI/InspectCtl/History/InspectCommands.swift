@@ -2,15 +2,14 @@ import Ctl
 import FoundationEssentials
 import GoCompat
 import History
-import InspectProto
 import Presentation
 
 /// The commands that etcdctl does not have. They serve both key stores, so they do not depend on ETCDCTL_API.
 /// See "Who changed what" in docs/history.md.
 package enum InspectCommands {
     package static let commands = [
-        history, diff, RevertCommand.command, KubeCommands.command, ForgetCommand.command, usage, top, status,
-        UpgradeCommands.command,
+        history, diff, RevertCommand.command, KubeCommands.command, ForgetCommand.command, usage, top,
+        StatusCommand.command, UpgradeCommands.command,
     ]
 
     static let progressFlag = Flag(
@@ -22,7 +21,7 @@ package enum InspectCommands {
             Flag("v3", kind: .bool, usage: "use the v3 keys (the default, unless only v2 keys match in --source)"),
             consistency,
         ]
-    private static let consistency = Flag(
+    static let consistency = Flag(
         "consistency", kind: .string(default: "l"),
         usage: "Linearizable(l), or Serializable(s), which works without a quorum but may miss recent writes")
 
@@ -94,14 +93,6 @@ package enum InspectCommands {
             Flag("v3", kind: .bool, usage: "count only the requests of the v3 API"),
         ], action: .v3(TopCommand.run))
 
-    private static let status = Command(
-        name: "status", usage: "Shows how far back the history of each member reaches", argumentsUsage: "[options]",
-        examples: ["", "--consistency s -w json"],
-        flags: [
-            Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API"), v3Flag, consistency, progressFlag,
-        ],
-        action: .v3(printStatus))
-
     @Sendable private static func printHistory(_ invocation: V3.Invocation) async throws {
         guard !invocation.arguments.isEmpty, invocation.flags.int("limit") >= 0 else {
             throw CommandError(usage: "history needs a key, and a --limit that is not negative")
@@ -138,44 +129,6 @@ package enum InspectCommands {
             KeyArgument(invocation.arguments.first ?? "", isPrefix: isPrefix),
             in: invocation.fileSource().map { .files($0) } ?? .cluster(invocation), isJSON: invocation.printsJSON(),
             line: invocation.console.line, errorLine: invocation.console.errorLine)
-    }
-
-    private static func warnings(_ status: Inspect.Status) -> [String] {
-        var warnings: [String] = []
-        if status.isLimitedBySize {
-            warnings.append("the size limit of \(status.allowedBytes) bytes, not the retention, bounds the history")
-        }
-        if status.bytesNeededForBase > 0 {
-            warnings.append("no base snapshot fits, which needs a size limit of \(status.bytesNeededForBase) bytes")
-        }
-        return warnings.map { $0 + "; raise --history-max-bytes, or free disk space if the flag is higher already" }
-    }
-
-    @Sendable private static func printStatus(_ invocation: V3.Invocation) async throws {
-        let isJSON = try invocation.printsJSON()
-        let client = try await HistoryClient(invocation, space: invocation.keySpace)
-        await client.askAllMembers()
-        client.printProblems()
-        guard isJSON else {
-            invocation.console.line("current: \(client.now.text)\nhistory: \(client.windows.text)")
-            for member in client.members {
-                let windows = member.status.isRecording ? member.windows.text : "turned off"
-                invocation.console.line(
-                    "  member \(GoFormat.hex(member.status.origin.member)) at \(member.endpoint.text): \(windows)")
-                for warning in warnings(member.status) { invocation.console.line("    " + warning) }
-            }
-            return
-        }
-        let members: [JSONValue] = client.members.map { member in
-            [
-                "id": GoFormat.hex(member.status.origin.member), "endpoint": member.endpoint.text,
-                "recording": member.status.isRecording, "windows": member.windows,
-                "allowedBytes": member.status.allowedBytes,
-                "limitedBySize": member.status.isLimitedBySize, "baseNeededBytes": member.status.bytesNeededForBase,
-            ]
-        }
-        let json: JSONValue = ["current": client.now, "windows": client.windows, "members": members]
-        invocation.console.line(json.line)
     }
 }
 

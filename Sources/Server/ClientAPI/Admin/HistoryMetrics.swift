@@ -100,6 +100,12 @@ package struct HistoryMetrics {
             $0.isRestorable ? "1" : "0"
         }
         write("failures_total", .counter, help: "Number of failed attempts to archive a file.") { "\($0.failures)" }
+        write("failure_age_seconds", .gauge, help: "Time since the last such failure, in seconds; +Inf without one.") {
+            age($0.failureTime)
+        }
+        write("interval_seconds", .gauge, help: "Value of --archive-interval, in seconds.") { _ in
+            seconds(status.archiveInterval)
+        }
         write("gaps_total", .counter, help: "Number of gaps in what this member has archived.") { "\($0.gaps)" }
     }
 }

@@ -257,10 +257,17 @@ package final class Archiver {
         status.baseTime = contents.bases.last.map { time.wall(of: $0.writtenAt) }
         let archived = shippers.filter { $0.progress.base > 0 }.map(\.progress.baseTime).min()
         status.backupTime = baseMaker.lastMadeAt.map(time.wall(of:)) ?? status.baseTime ?? archived
+        status.archiveInterval = settings.archiveInterval
+        let previous = status.destinations
         status.destinations = shippers.map { $0.status(contents, staged: baseMaker.staged, at: time.monotonic) }
         status.isReturnEnabled = settings.archiveRemote == nil ? nil : settings.returnsFromRemote
         status.returnOutlook = shippers.last?.returnOutlook
         if let pruner { status.destinations[0].failures += pruner.failures }
+        for (offset, destination) in status.destinations.enumerated() {
+            let before = previous.first { $0.name == destination.name }
+            let hasFailed = destination.failures > before?.failures ?? 0
+            status.destinations[offset].failureTime = hasFailed ? time.wall : before?.failureTime
+        }
         var shortages: [HistoryShortage] = status.isLimitedBySize ? [.limitedBySize] : []
         if status.bytesNeededForBase > 0 { shortages.append(.noBaseFits) }
         // After a failure, as on a full disk, the next step tries again. The metrics have the same facts.

@@ -22,7 +22,7 @@ package struct Command: Sendable {
     var operandsBeforeRest: Int
     /// Whether the text output is YAML, which `--write-out` may then name.
     var printsYAML: Bool
-    /// Whether the commands of this group default to `KubeadmCertificates`.
+    /// Whether this command, or each of this group, defaults to `KubeadmCertificates`.
     let usesKubeadm: Bool
     let action: Action
 

@@ -1,7 +1,7 @@
 /// An error that ends a command, with its stderr text and exit status.
 package struct CommandError: Error, Equatable {
     package static let badArguments: Int32 = 1
-    static let badConnection: Int32 = 2
+    package static let badConnection: Int32 = 2
     static let noSuchCommand: Int32 = 3
     static let serverError: Int32 = 4
     static let clusterNotHealthy: Int32 = 5

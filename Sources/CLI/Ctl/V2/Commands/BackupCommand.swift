@@ -12,7 +12,10 @@ enum BackupCommand {
         let walDirectory = flags.optionalString("backup-wal-dir")
         let source = flags.string("data-dir")
         let target = flags.string("backup-dir")
-        guard !target.isEmpty else { throw CommandError(lines: "no backup directory provided (use --backup-dir)") }
+        guard !target.isEmpty else {
+            let hint = invocation.context.program.hint(forUnknown: "backup")
+            throw CommandError(lines: "no backup directory provided (use --backup-dir)" + hint)
+        }
         let report: Restore.Report
         do {
             report =

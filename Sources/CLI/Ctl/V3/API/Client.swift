@@ -9,7 +9,7 @@ package enum V3 {
 
 extension V3Client {
     /// Returns a client that acts as this user, if there is one. A failure has etcdctl's exit status.
-    func authenticated(as user: V3.Credentials?) async throws -> V3Client {
+    package func authenticated(as user: V3.Credentials?) async throws -> V3Client {
         guard let user else { return self }
         do { return try await loggedIn(as: user) } catch let failure as V3CallError {
             throw CommandError(v3: failure.description, status: CommandError.badConnection)

@@ -63,7 +63,7 @@ extension V3 {
                 if printsScript { context.console.printErrorsAsComments() }
                 var options = try Options(
                     parsed.flags, environment: context.environment, acceptsYAML: command.printsYAML)
-                if group?.usesKubeadm == true,
+                if (group ?? command).usesKubeadm,
                     let found = context.kubeadm.variables(completing: options, console: context.console)
                 {
                     let environment = context.environment.merging(found) { $1 }

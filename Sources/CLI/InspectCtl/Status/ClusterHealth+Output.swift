@@ -1,0 +1,79 @@
+import GoCompat
+import OperatorText
+import Presentation
+
+extension ClusterHealth {
+    /// Such as "Healthy: 3 of 3 members; can lose 1".
+    var headline: String {
+        func counted(_ count: Int, _ noun: String) -> String { "\(count) \(noun)\(count == 1 ? "" : "s")" }
+        let learners = members.count(where: \.isLearner)
+        let total = counted(members.count, "member") + (learners > 0 ? ", with \(counted(learners, "learner"))" : "")
+        var parts = [members.isEmpty ? "no member has answered" : "\(serving.count) of \(total)"]
+        if let spareVoters { parts.append("can lose \(spareVoters)") }
+        if verdict == .unavailable, readings.allSatisfy({ $0.fault != nil }) {
+            parts.append("no quorum seen")
+        }
+        if !problems.isEmpty { parts.append(counted(problems.count, "problem")) }
+        if !unseen.isEmpty, !members.isEmpty { parts.append("not everything could be seen") }
+        let word = verdict.rawValue
+        return word.prefix(1).uppercased() + word.dropFirst() + ": " + parts.joined(separator: "; ")
+    }
+
+    /// What would be lost with the disks of all members.
+    private var loss: String {
+        if let best = bestArchive {
+            return (best.lag > 0 ? "the writes of the last \(best.lag.timeText)" : "nothing")
+                + (best.destination == "dir" ? ", if the volume of \(best.flag) survives" : "")
+        }
+        if let archive = archives.filter(\.isRestorable).max(by: { $0.member.applied < $1.member.applied }) {
+            return "not known without a quorum; \(archive.flag) "
+                + (archive.lag > 0
+                    ? "is at least \(archive.lag.timeText) behind" : "has all that its member has applied")
+        }
+        if !archives.isEmpty { return "possibly everything, because the archive cannot restore the latest changes" }
+        guard !readings.isEmpty else { return "not known" }
+        return "everything since your last backup, because no archive was seen"
+    }
+
+    /// Whether the cluster would then return by itself with its latest state; nil if that is not known.
+    private var selfReturn: (isExpected: Bool?, text: String) {
+        guard readings.allSatisfy(\.isReturnEnabled) else {
+            return (false, "no; that needs an --initial-restore that names --archive-remote on every member")
+        }
+        if let obstacle = readings.compactMap(\.returnObstacle).first { return (false, "no, it would " + obstacle) }
+        guard readings.contains(where: { $0.returnOutlook != nil }) else { return (nil, "not known") }
+        return (true, "yes, as far as the list of the archive's files shows")
+    }
+
+    var text: String {
+        func safe(_ text: String) -> String { SafeText.escaped(text.utf8) }
+        var sections = [[headline]]
+        let rows: [[String]] = members.map {
+            [$0.name, $0.role, $0.state.rawValue, $0.reading?.release ?? "-", $0.address ?? "-"].map(safe)
+        }
+        if !rows.isEmpty {
+            sections.append([ColumnLayout.text([["MEMBER", "ROLE", "STATE", "RELEASE", "ENDPOINT"]] + rows)])
+        }
+        sections.append(problems.map { "Problem: \(safe($0.text))\n  See \($0.runbook)" })
+        sections.append(unseen.map { "Not seen: " + safe($0) })
+        sections.append(["Lost with all disks: " + loss, "Returns by itself: " + selfReturn.text])
+        return sections.filter { !$0.isEmpty }.map { $0.joined(separator: "\n") }.joined(separator: "\n\n")
+    }
+
+    var json: JSONValue {
+        let members: [JSONValue] = members.map {
+            [
+                "id": GoFormat.hex($0.id), "name": $0.name, "role": $0.role, "state": $0.state.rawValue,
+                "release": $0.reading?.release, "endpoint": $0.address,
+            ]
+        }
+        let problems: [JSONValue] = problems.map {
+            ["alert": $0.alert.name, "message": $0.text, "runbook": $0.runbook]
+        }
+        return [
+            "verdict": verdict.rawValue, "summary": headline, "canLose": spareVoters, "members": members,
+            "problems": problems, "unseen": unseen, "loss": loss, "lossSeconds": bestArchive?.lag.rounded(.up).whole,
+            "returnsByItself": selfReturn.isExpected,
+        ]
+    }
+}

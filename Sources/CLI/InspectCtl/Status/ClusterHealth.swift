@@ -1,0 +1,183 @@
+import EtcdProto
+import GoCompat
+import InspectProto
+
+/// The conclusions from a `ClusterSurvey`.
+///
+/// Only evidence makes a cluster healthy: every member has answered for itself, and has completed a quorum read.
+struct ClusterHealth {
+    enum Verdict: String {
+        case healthy, degraded, unavailable, unknown
+    }
+
+    struct Member {
+        enum State: String {
+            case serving
+            /// It answers, but has a fault or no quorum.
+            case failing
+            /// It does not answer, and no member that does is connected to it.
+            case down
+            /// It does not answer this client, but another member is connected to it.
+            case unseen
+        }
+
+        let id: UInt64
+        /// Its ID, if the name is not known.
+        let name: String
+        let isLearner: Bool
+        let address: String?
+        let reading: MemberReading?
+        let state: State
+
+        var role: String {
+            isLearner ? "learner" : reading?.metrics["etcd_server_is_leader"] == 1 ? "leader" : "voter"
+        }
+    }
+
+    private(set) var members: [Member] = []
+    private(set) var problems: [Problem] = []
+    /// What could not be examined, each with the reason.
+    var unseen: [String] = []
+
+    init(members listed: [Etcdserverpb_Member], answers: [ClusterSurvey.Answer]) {
+        let ids = Set(listed.map(\.id))
+        // Two clusters can have a member ID in common, because an ID follows from a peer URL and a token.
+        let own = answers.filter { $0.reading.map { $0.knownMembers == ids && ids.contains($0.id) } ?? false }
+        members = listed.map { Self.member($0, in: own) }
+        for answer in answers { examine(answer, ids: ids) }
+        for member in members {
+            if let reading = member.reading {
+                examine(member, reading)
+            } else {
+                reportAbsence(of: member, answers.filter { $0.owner == member.id })
+            }
+        }
+        examineArchives()
+    }
+
+    private mutating func examineArchives() {
+        // A new archive gets its first entries only after an interval. If they stay away, it is reported as behind.
+        for archive in archives
+        where archive.hasEntries && !archives.contains(where: { $0.flag == archive.flag && $0.isRestorable }) {
+            add(Problem(.archiveNotRestorable, "\(archive.flag) cannot restore the latest changes"))
+        }
+        let returning = readings.filter(\.isReturnEnabled)
+        for obstacle in returning.compactMap(\.returnObstacle) {
+            add(Problem(.returnBlocked, "after a loss of all disks, the cluster would \(obstacle)"))
+        }
+        if !returning.isEmpty, returning.allSatisfy({ $0.returnOutlook == nil }) {
+            unseen.append("the remote archive, which no member has listed yet; try again")
+        }
+    }
+
+    private static func member(_ listed: Etcdserverpb_Member, in answers: [ClusterSurvey.Answer]) -> Member {
+        // Behind a load balancer, the metrics and the probe may come from different members.
+        let its = answers.filter { $0.reading?.id == listed.id }
+        let answer = its.first { $0.owner == listed.id } ?? its.first
+        let state: Member.State
+        if let reading = answer?.reading {
+            state = reading.fault == nil && reading.metrics["etclite_write_stalled"] == 0 ? .serving : .failing
+        } else {
+            let isCutOff = answers.allSatisfy { $0.reading?.connectedPeers.contains(listed.id) == false }
+            state = isCutOff && !answers.isEmpty ? .down : .unseen
+        }
+        return Member(
+            id: listed.id,
+            name: listed.name.isEmpty ? GoFormat.hex(listed.id) : String(escapingNonASCII: listed.name.utf8),
+            isLearner: listed.isLearner || answer?.reading?.metrics["etcd_server_is_learner"] == 1,
+            address: answer?.address ?? listed.clientUrls.first, reading: answer?.reading, state: state)
+    }
+
+    /// Adds a problem once, although several members may report it.
+    mutating func add(_ problem: Problem) {
+        if !problems.contains(where: { $0.text.utf8.elementsEqual(problem.text.utf8) }) { problems.append(problem) }
+    }
+
+    private mutating func examine(_ answer: ClusterSurvey.Answer, ids: Set<UInt64>) {
+        guard let reading = answer.reading else {
+            if answer.owner == nil { unseen.append("\(answer.address): \(answer.failure)") }
+            return
+        }
+        guard reading.knownMembers != ids || !ids.contains(reading.id) else { return }
+        let doubt = reading.knownMembers.isDisjoint(with: ids) ? "" : ", or has another list of this one's members"
+        add(
+            Problem(
+                .peerDisconnected, "the member at \(answer.address) belongs to another cluster\(doubt)",
+                runbook: Problem.Alert.peerDisconnected.runbook + "#a-member-of-another-cluster"))
+    }
+
+    private mutating func reportAbsence(of member: Member, _ answers: [ClusterSurvey.Answer]) {
+        let reasons = answers.map { "\($0.address): " + ($0.reading == nil ? $0.failure : "another member answers") }
+        let reason = reasons.isEmpty ? "its client URL is not known" : reasons.joined(separator: "; ")
+        guard member.state == .unseen else {
+            return add(Problem(.memberDown, "\(member.name) is down or cut off (\(reason))"))
+        }
+        let cause = reasons.isEmpty ? "" : ", which has just frozen or cannot be reached from here"
+        unseen.append("\(member.name) (\(reason))\(cause); try again, with its address in --endpoints")
+    }
+
+    private mutating func examine(_ member: Member, _ reading: MemberReading) {
+        let name = member.name
+        if reading.metrics["etclite_write_stalled"] != 0 {
+            // The probe passes with only one fault, which the survey has excluded as NOSPACE.
+            let runbook = reading.fault == nil ? "docs/runbooks/full-disk.md" : nil
+            add(
+                Problem(.writesStalled, "\(name) has a fault: \(reading.fault ?? "its disk is full")", runbook: runbook)
+            )
+        } else if reading.metrics["etcd_server_has_leader"] == 0 {
+            add(Problem(.noLeader, "\(name) has no leader"))
+        } else if let fault = reading.fault {
+            // Only here do the indexes of two members mean a lag: under load, they differ between any two readings.
+            let behind = ((readings.map(\.committed).max() ?? 0) - reading.applied).whole
+            let text = "\(name) completes no quorum read (\(fault))"
+            let isLagging = behind > 0 && members.contains { $0.state == .serving }
+            add(isLagging ? Problem(.applyBehind, text + ", and lags by \(behind) entries") : Problem(.noLeader, text))
+        }
+        for peer in missingPeers(of: member) where peer.state != .down {
+            add(Problem(.peerDisconnected, "\(name) has no connection to \(peer.name)"))
+        }
+        for problem in reading.problems(name: name) { add(problem) }
+        for archive in reading.archives {
+            let found = archive.problems(name: name)
+            for problem in found { add(problem) }
+            if found.isEmpty, archive.mayBeFailing {
+                unseen.append("whether \(archive.flag) of \(name) still fails; its release says that only in its log")
+            }
+        }
+    }
+
+    private func missingPeers(of member: Member) -> [Member] {
+        let connected = member.reading?.connectedPeers ?? []
+        return members.filter { $0.id != member.id && !connected.contains($0.id) }
+    }
+
+    // MARK: Conclusions
+
+    var readings: [MemberReading] { members.compactMap(\.reading) }
+    var archives: [ArchiveReading] { readings.flatMap(\.archives) }
+    var serving: [Member] { members.filter { $0.state == .serving } }
+
+    var verdict: Verdict {
+        if readings.isEmpty { return .unknown }
+        if serving.isEmpty { return .unavailable }
+        return !problems.isEmpty ? .degraded : unseen.isEmpty ? .healthy : .unknown
+    }
+
+    /// How many more voters may fail, whichever they are, before the quorum is lost. Nil if that is not known.
+    var spareVoters: Int? {
+        let voters = members.filter { !$0.isLearner }
+        guard !serving.isEmpty, !voters.contains(where: { $0.state == .unseen }) else { return nil }
+        let reliable = voters.count { voter in
+            voter.state == .serving && !missingPeers(of: voter).contains { $0.state == .serving && !$0.isLearner }
+        }
+        return max(0, reliable - (voters.count / 2 + 1))
+    }
+
+    /// The archive that restores the most. A directory comes last, because it may be lost with the disks.
+    ///
+    /// A member without a quorum read does not count, because it cannot know which writes its archive lacks.
+    var bestArchive: ArchiveReading? {
+        let usable = archives.filter { $0.isRestorable && $0.member.fault == nil }.sorted { $0.lag < $1.lag }
+        return usable.first { $0.destination != "dir" } ?? usable.first
+    }
+}

@@ -1,0 +1,55 @@
+import Ctl
+import GoCompat
+import OperatorText
+import Presentation
+
+/// `etclitectl status`. See "Status" in docs/operations.md.
+enum StatusCommand {
+    static let command = Command(
+        name: "status", usage: "Says whether the cluster is healthy, and what a loss of all disks would cost",
+        argumentsUsage: "[options]",
+        description: """
+            Prints a verdict, the members, each problem with its runbook, and how far back the history reaches.
+            One endpoint is enough. It answers within --command-timeout, also without a quorum, and says what it could not see.
+            """,
+        examples: ["", "--check", "--consistency s -w json"],
+        flags: [
+            Flag("check", kind: .bool, usage: "exit with 1 unless the verdict is Healthy"),
+            Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API"), InspectCommands.v3Flag,
+            InspectCommands.consistency, InspectCommands.progressFlag,
+        ], usesKubeadm: true, action: .v3(run))
+
+    @Sendable private static func run(_ invocation: V3.Invocation) async throws {
+        let isJSON = try invocation.printsJSON()
+        let client = try await invocation.unauthenticatedClient()
+        let user = try invocation.credentials()
+        // The survey takes two rounds, and the history is read meanwhile. The rest is for starting and printing.
+        let round = invocation.options.commandTimeout / 5 * 2
+        let reading = Task { try await HistorySummary.read(invocation, client, as: user, round: round) }
+        let survey = await ClusterSurvey(
+            client, authorization: user.map(InspectClient.basicAuthorization) ?? client.token, roundTimeout: round)
+        let history = try? await reading.value
+
+        var health = ClusterHealth(members: survey.members, answers: survey.answers)
+        if let failure = survey.listFailure { health.unseen.append("the list of members (\(failure))") }
+        if history == nil { health.unseen.append("the history; the error says why") }
+        for problem in history?.problems ?? [] { health.add(problem) }
+        if isJSON {
+            invocation.console.line((history?.json ?? [:]).adding(["health": health.json]).line)
+        } else {
+            invocation.console.line(health.text + (history.map { "\n\n" + $0.text } ?? ""))
+        }
+        for warning in history?.warnings ?? [] {
+            invocation.console.errorLine("Warning: " + SafeText.printable(warning))
+        }
+
+        // Without --check, the exit status says whether the history could be read, as docs/stability.md promises.
+        let isCheck = invocation.flags.bool("check")
+        do { _ = try await reading.value } catch let failure as CommandError where isCheck {
+            throw CommandError(lines: String(failure.text.dropLast()))
+        }
+        if isCheck, health.verdict != .healthy {
+            throw CommandError(v3: "the verdict is not Healthy; follow the advice above")
+        }
+    }
+}

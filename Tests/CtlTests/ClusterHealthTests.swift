@@ -1,0 +1,124 @@
+import EtcdProto
+import Foundation
+import InspectProto
+import Testing
+
+@testable import InspectCtl
+
+@Suite("The conclusions of status from the members' metrics")
+struct ClusterHealthTests {
+    private static let root = URL(filePath: #filePath).appending(path: "../../..").standardized.path
+
+    /// A cluster with a member for each page, which adds to the metrics of a healthy one.
+    ///
+    /// - Parameters:
+    ///   - failing: The member that completes no quorum read.
+    ///   - cut: Two members without a connection to each other.
+    private func health(_ pages: String..., failing: Int = 0, cut: Set<Int> = []) -> ClusterHealth {
+        let ids = 1...pages.count
+        let answers = zip(ids, pages).map { id, page in
+            var lines = [page, "etcd_server_id{server_id=\"\(id)\"} 1", "etcd_server_has_leader 1"]
+            for peer in ids {
+                lines.append("etcd_network_known_peers{Remote=\"\(peer)\"} 1")
+                lines.append("etcd_network_active_peers{Remote=\"\(peer)\"} \(cut == [id, peer] ? 0 : 1)")
+            }
+            let metrics = ScrapedMetrics(page: Array(lines.joined(separator: "\n").utf8))
+            let reading = MemberReading(metrics: metrics, fault: id == failing ? "timeout" : nil)
+            return ClusterSurvey.Answer(address: "host-\(id)", owner: UInt64(id), reading: reading)
+        }
+        return ClusterHealth(members: ids.map { id in .with { $0.id = UInt64(id) } }, answers: answers)
+    }
+
+    private func archive(_ changes: [String: Int] = [:]) -> String {
+        ["lag_seconds": 0, "restorable": 1, "newest_index": 9].merging(changes) { $1 }
+            .map { "etclite_archive_\($0){destination=\"remote\"} \($1)\n" }.joined()
+    }
+
+    private func rules() throws -> [String] {
+        let text = try String(contentsOfFile: Self.root + "/tools/packaging/monitoring/alerts.yml", encoding: .utf8)
+        return Array(text.components(separatedBy: "- alert: ").dropFirst())
+    }
+
+    @Test func everyAlertLinksToARunbookThatExists() throws {
+        for rule in try rules() {
+            let link = try #require(rule.firstMatch(of: /runbook_url: ([^#\n]+)#?(.*)/), "\(rule)")
+            let page = try? String(contentsOfFile: Self.root + "/" + link.1, encoding: .utf8)
+            let heading = link.2.isEmpty ? "# " : "# " + link.2.replacing("-", with: " ") + "\n"
+            #expect(page?.lowercased().contains(heading) == true, "\(link.0)")
+        }
+    }
+
+    @Test(arguments: Problem.Alert.allCases)
+    func problemHasTheRunbookAndTheFiguresOfItsAlert(alert: Problem.Alert) throws {
+        typealias Limit = Problem.Limit
+        let figures: [Problem.Alert: String] = [
+            .applyBehind: "> \(Limit.unappliedEntries.whole)\n", .spaceLow: "> \(Limit.shareOfQuota)\n",
+            .walPinned: "> \(Limit.pinnedBytes.whole >> 20) * 1024 * 1024\n",
+            .connectionsHigh: "> \(Limit.shareOfConnections)\n", .clockOffset: "> \(Limit.clockSeconds.whole)\n",
+            .certificateExpires: "< \(Limit.certificateDays.whole)\n",
+            .archiveFailing: "[\(Limit.archiveFailureSeconds.whole / 60)m]",
+            .archiveBehind: "> \(Limit.archiveLagSeconds.whole) unless etclite_archive_lag_seconds "
+                + "<= \(Limit.archiveLagIntervals.whole) *",
+        ]
+        let rule = try #require(try rules().first { $0.hasPrefix(alert.name + "\n") })
+        #expect(rule.contains("runbook_url: \(alert.runbook)\n"))
+        if let figure = figures[alert] { #expect(rule.contains(figure)) }
+    }
+
+    @Test func figureIsAProblemOnlyBeyondItsLimit() {
+        let limits: [(Problem.Alert, String, Int)] = [
+            (.applyBehind, "etcd_server_proposals_committed_total", 5000),
+            (.spaceLow, "etcd_server_quota_backend_bytes 100\netcd_mvcc_db_total_size_in_use_in_bytes", 80),
+            (.connectionsHigh, "etclite_client_connections_max 100\netclite_client_connections", 90),
+            (.walPinned, "etclite_wal_pinned_bytes", 256 << 20), (.corruptionFound, "etclite_corrupt_files_kept", 0),
+            (.clockOffset, "etclite_clock_offset_seconds{member=\"1\"}", 1),
+            (.writesStalled, "etclite_write_stalled", 0),
+            (.archiveBehind, "etclite_archive_lag_seconds", 180),
+            (.archiveBehind, "etclite_archive_interval_seconds 600\netclite_archive_lag_seconds", 1800),
+        ]
+        for (alert, series, limit) in limits {
+            #expect(health("\(series) \(limit)").verdict == .healthy)
+            for value in ["\(limit + 1)", "+Inf"] {
+                #expect(health("\(series) \(value)").problems.map(\.alert) == [alert])
+            }
+        }
+    }
+
+    @Test func oldFailureOfTheArchiveIsNoProblemAndOneOfUnknownAgeIsNotHealthy() {
+        #expect(health(archive(["failures_total": 1, "failure_age_seconds": 299])).verdict == .degraded)
+        #expect(
+            health(archive(["failures_total": 1, "failure_age_seconds": 300, "lag_seconds": 5])).verdict == .healthy)
+        #expect(health(archive(["failures_total": 1, "lag_seconds": 5])).verdict == .unknown)
+    }
+
+    @Test func newArchiveIsNoProblemButOneWithAGapIs() {
+        let new = health(archive(["restorable": 0, "newest_index": 0]))
+        #expect(new.verdict == .healthy && new.text.contains("disks: possibly everything"))
+        #expect(health(archive(["restorable": 0])).problems.map(\.alert) == [.archiveNotRestorable])
+        #expect(health(archive(["restorable": 0]), archive()).verdict == .healthy)
+    }
+
+    @Test func laggingMemberIsReportedAndDoesNotLowerTheLoss() {
+        let ahead = "etcd_server_proposals_committed_total 70"
+        let text = health(archive(["lag_seconds": 40]) + ahead, archive(["lag_seconds": 50]), archive(), failing: 3)
+            .text
+        #expect(text.contains("lags by 70 entries") && text.contains("the writes of the last 40 s"))
+    }
+
+    @Test func cutBetweenTwoFollowersLeavesNoMemberToLose() {
+        #expect(health("", "", "", cut: [2, 3]).headline == "Degraded: 3 of 3 members; can lose 0; 2 problems")
+    }
+
+    @Test func returnIsPromisedOnlyAfterAListingWithoutAnObstacle() {
+        let enabled = archive() + "etclite_archive_return_enabled 1\n"
+        let clear = enabled + "etclite_archive_return_blocked{reason=\"none\"} 0"
+        #expect(health(enabled).verdict == .unknown)
+        #expect(health(clear).verdict == .healthy && health(clear).text.contains("itself: yes"))
+        #expect(health(clear, archive()).text.contains("itself: no"))
+        for reason in ["unreachable", "empty", "no_latest_timeline", "other_timeline", "gap", "of_a_later_release"] {
+            let blocked = health(enabled + "etclite_archive_return_blocked{reason=\"\(reason)\"} 1")
+            #expect(blocked.problems.last?.alert == .returnBlocked && blocked.text.contains("itself: no, it would"))
+            #expect(blocked.text.contains("possibly everything") == ["empty", "gap"].contains(reason))
+        }
+    }
+}
