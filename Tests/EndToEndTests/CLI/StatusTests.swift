@@ -40,7 +40,8 @@ struct StatusTests {
         try expect("Unknown: no member has answered", at: victim.port, flags: ["--command-timeout", "1s"])
 
         victim.kill()
-        try expect("Degraded: 2 of 3 members; can lose 0", "\(victim.name) is down", "member-down.md", at: port)
+        try expect(
+            "Degraded: 2 of 3 members; can lose 0", "\(victim.name) is down", "docs/runbooks/member-down.md", at: port)
         let output = try InspectOutput(port: port, ["status"])
         #expect(try output.rows("members", "recording").count == 2)
         #expect((output.objects.first?["health"] as? [String: Any])?["verdict"] as? String == "degraded")
@@ -106,16 +107,19 @@ struct StatusTests {
         try Data().write(to: URL(filePath: testDir("broken")))
         _ = try V3JSONClient(port: server.port).put("k", "2")
         try expect(
-            "Degraded", "--archive-command of default failed", "failing-archive.md", "disks: the writes of the last",
+            "Degraded", "--archive-command of default failed", "docs/runbooks/failing-archive.md",
+            "disks: the writes of the last",
             at: server.port)
     }
 
     @Test func alarmIsAProblemButNoLossOfTheQuorum() throws {
         let server = try Server(testDir("data"))
+        let header = try V3JSONClient(port: server.port).call("maintenance/status", [:])?["header"] as? [String: Any]
+        let id = try #require(header?["member_id"] as? String)
         for alarm in ["NOSPACE", "CORRUPT"] {
             _ = try V3JSONClient(port: server.port).call(
-                "maintenance/alarm", ["action": "ACTIVATE", "alarm": alarm, "memberID": "1"])
-            try expect("Degraded: 1 of 1", "\(alarm) is raised", "\(alarm.lowercased())-alarm.md", at: server.port)
+                "maintenance/alarm", ["action": "ACTIVATE", "alarm": alarm, "memberID": id])
+            try expect("Degraded: 1 of 1", "\(alarm) is raised", "\(alarm.lowercased())-alarm", at: server.port)
         }
     }
 

@@ -44,7 +44,7 @@ extension MemberReading {
     /// `none`, or the reason that would block that return. Nil until the member has listed the archive.
     var returnOutlook: String? { metrics.samples("etclite_archive_return_blocked").first?["reason"] }
 
-    /// What the cluster would do instead of returning with its latest state.
+    /// The behaviour of a cluster that would not return with its latest state.
     var returnObstacle: String? {
         switch returnOutlook {
         case nil, "none": nil

@@ -19,7 +19,7 @@ extension ClusterHealth {
         return word.prefix(1).uppercased() + word.dropFirst() + ": " + parts.joined(separator: "; ")
     }
 
-    /// What would be lost with the disks of all members.
+    /// The writes that would be lost with the disks of all members.
     private var loss: String {
         if let best = bestArchive {
             return (best.lag > 0 ? "the writes of the last \(best.lag.timeText)" : "nothing")
@@ -42,7 +42,7 @@ extension ClusterHealth {
         }
         if let obstacle = readings.compactMap(\.returnObstacle).first { return (false, "no, it would " + obstacle) }
         guard readings.contains(where: { $0.returnOutlook != nil }) else { return (nil, "not known") }
-        return (true, "yes, as far as the list of the archive's files shows")
+        return (true, "yes, as far as the last listing of the archive shows")
     }
 
     var text: String {

@@ -36,7 +36,7 @@ struct ClusterHealth {
 
     private(set) var members: [Member] = []
     private(set) var problems: [Problem] = []
-    /// What could not be examined, each with the reason.
+    /// The things that could not be examined, each with the reason.
     var unseen: [String] = []
 
     init(members listed: [Etcdserverpb_Member], answers: [ClusterSurvey.Answer]) {
@@ -61,11 +61,10 @@ struct ClusterHealth {
         where archive.hasEntries && !archives.contains(where: { $0.flag == archive.flag && $0.isRestorable }) {
             add(Problem(.archiveNotRestorable, "\(archive.flag) cannot restore the latest changes"))
         }
-        let returning = readings.filter(\.isReturnEnabled)
-        for obstacle in returning.compactMap(\.returnObstacle) {
+        for obstacle in readings.filter(\.isReturnEnabled).compactMap(\.returnObstacle) {
             add(Problem(.returnBlocked, "after a loss of all disks, the cluster would \(obstacle)"))
         }
-        if !returning.isEmpty, returning.allSatisfy({ $0.returnOutlook == nil }) {
+        if awaitsListing {
             unseen.append("the remote archive, which no member has listed yet; try again")
         }
     }
@@ -156,6 +155,11 @@ struct ClusterHealth {
     var readings: [MemberReading] { members.compactMap(\.reading) }
     var archives: [ArchiveReading] { readings.flatMap(\.archives) }
     var serving: [Member] { members.filter { $0.state == .serving } }
+
+    /// True in the first seconds of a cluster that is to return from its remote archive.
+    var awaitsListing: Bool {
+        readings.contains(where: \.isReturnEnabled) && readings.allSatisfy { $0.returnOutlook == nil }
+    }
 
     var verdict: Verdict {
         if readings.isEmpty { return .unknown }

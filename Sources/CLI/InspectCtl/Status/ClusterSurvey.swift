@@ -4,10 +4,10 @@ import GoCompat
 import HTTPTransport
 import InspectProto
 
-/// What one member says about itself on `/metrics` and `/health`, which need neither a user nor a quorum.
+/// The answers of one member on `/metrics` and `/health`, which need neither a user nor a quorum.
 struct MemberReading: Sendable {
     let metrics: ScrapedMetrics
-    /// Why it does not serve clients; nil if it has completed a quorum read.
+    /// The reason why it does not serve clients; nil if it has completed a quorum read.
     let fault: String?
 
     /// 0 until the member has opened its files.
@@ -35,7 +35,7 @@ struct ClusterSurvey: Sendable {
         /// The member that advertises the address; nil for an endpoint that none does, such as a load balancer.
         var owner: UInt64?
         var reading: MemberReading?
-        /// Why there is no reading.
+        /// The reason why there is no reading.
         var failure = ""
     }
 

@@ -10,7 +10,7 @@ struct HistorySummary: Sendable {
     private let now: HistoryPosition
     private let windows: [RetainedWindow]
     private let members: [HistoryClient.Member]
-    /// Why members or parts of their history are missing.
+    /// The reasons why members or parts of their history are missing.
     let warnings: [String]
 
     /// Ends within two rounds, of which a member that does not answer costs one.

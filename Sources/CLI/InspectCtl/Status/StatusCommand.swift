@@ -12,12 +12,21 @@ enum StatusCommand {
             Prints a verdict, the members, each problem with its runbook, and how far back the history reaches.
             One endpoint is enough. It answers within --command-timeout, also without a quorum, and says what it could not see.
             """,
-        examples: ["", "--check", "--consistency s -w json"],
+        examples: ["--check", "--consistency s -w json"],
         flags: [
             Flag("check", kind: .bool, usage: "exit with 1 unless the verdict is Healthy"),
             Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API"), InspectCommands.v3Flag,
             InspectCommands.consistency, InspectCommands.progressFlag,
         ], usesKubeadm: true, action: .v3(run))
+
+    private static let retryDelay = Duration.milliseconds(300)
+
+    private static func examine(_ client: V3.Client, _ authorization: String?, round: Duration) async -> ClusterHealth {
+        let survey = await ClusterSurvey(client, authorization: authorization, roundTimeout: round)
+        var health = ClusterHealth(members: survey.members, answers: survey.answers)
+        if let failure = survey.listFailure { health.unseen.append("the list of members (\(failure))") }
+        return health
+    }
 
     @Sendable private static func run(_ invocation: V3.Invocation) async throws {
         let isJSON = try invocation.printsJSON()
@@ -26,12 +35,15 @@ enum StatusCommand {
         // The survey takes two rounds, and the history is read meanwhile. The rest is for starting and printing.
         let round = invocation.options.commandTimeout / 5 * 2
         let reading = Task { try await HistorySummary.read(invocation, client, as: user, round: round) }
-        let survey = await ClusterSurvey(
-            client, authorization: user.map(InspectClient.basicAuthorization) ?? client.token, roundTimeout: round)
+        let authorization = user.map(InspectClient.basicAuthorization) ?? client.token
+        let lastStart = ContinuousClock.now + round
+        var health = await examine(client, authorization, round: round)
+        // Otherwise a check that directly follows an installation would fail.
+        while health.awaitsListing, ContinuousClock.now + retryDelay < lastStart {
+            try await Task.sleep(for: retryDelay)
+            health = await examine(client, authorization, round: round / 2)
+        }
         let history = try? await reading.value
-
-        var health = ClusterHealth(members: survey.members, answers: survey.answers)
-        if let failure = survey.listFailure { health.unseen.append("the list of members (\(failure))") }
         if history == nil { health.unseen.append("the history; the error says why") }
         for problem in history?.problems ?? [] { health.add(problem) }
         if isJSON {
