@@ -44,10 +44,10 @@ struct FailpointTests {
     private static let undoFailpoints = ["record.listed-key", "record.set-aside", "undelete.after-stage"]
     /// Only a newer release reaches this one, in tools/release-tests/upgrade.
     private static let upgradeFailpoints = ["tree.migrated"]
-    /// Tests/Models/auto_join.py covers these.
+    /// Tests/Models/auto_join.py and root_password.py cover these.
     private static let joinFailpoints = [
         "auto-join.removed", "auto-join.admitted", "auto-join.caught-up", "auto-join.restored", "auto-join.confirmed",
-        "auto-join.setting-aside",
+        "auto-join.setting-aside", "auto-join.root-changed",
     ]
     private static let backupFailpoints = ["backup.copied", "backup.before-rename"]
     private static let restoreFailpoints = ["restore.copied", "restore.before-rename"]

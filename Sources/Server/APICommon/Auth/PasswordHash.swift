@@ -18,7 +18,7 @@ package struct PasswordHash: Sendable {
     }
 
     /// Hashes with a new salt. Fails for a password with a `rejection`, and when out of memory.
-    func make(_ password: [UInt8]) -> [UInt8]? { BcryptHash(of: password, cost: cost)?.text }
+    package func make(_ password: [UInt8]) -> [UInt8]? { BcryptHash(of: password, cost: cost)?.text }
 
     /// A hash of no known password that takes as long to check as a new one.
     var dummy: [UInt8] { Array("$2a$\(cost < 10 ? "0" : "")\(cost)$\(String(repeating: ".", count: 53))".utf8) }

@@ -31,6 +31,8 @@ struct JoinStatus: Codable, Equatable, Sendable {
     var restores = false
     /// Of an empty member: the remote archive, if that flag names it.
     var remote: String?
+    /// Of an empty member, unless it runs 1.1: whether it has `--initial-root-password-file`.
+    var hasRootPassword: Bool?
 }
 
 /// The body of `POST /etclite/join`.

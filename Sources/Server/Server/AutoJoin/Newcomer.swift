@@ -22,6 +22,7 @@ struct Newcomer: Sendable {
     let remote: String?
     /// The time without a call, on a port that the others can reach, that shows that no member counts on this one.
     let listeningTime: Duration
+    var hasRootPassword = false
     let calls = PeerCalls()
     private let attempt = NIOLockedValueBox<UInt64?>(nil)
 
@@ -34,7 +35,7 @@ struct Newcomer: Sendable {
     var status: JoinStatus {
         JoinStatus(
             sender: listed.own, initialCluster: listed.items, attempt: attempt.withLockedValue { $0 },
-            restores: !restorePath.isEmpty, remote: remote)
+            restores: !restorePath.isEmpty, remote: remote, hasRootPassword: hasRootPassword)
     }
 
     /// The handler of the peer port until the replica exists.
@@ -129,6 +130,11 @@ struct Newcomer: Sendable {
                 reason: "\(other.name) does not return from \(remote); give all members the same --archive-remote and "
                     + "--initial-restore")
         }
+        if !hasRootPassword, let other = answers.first(where: { $0.status?.hasRootPassword == true }) {
+            return .wait(
+                reason: "\(other.name) has --initial-root-password-file, but this member founds the cluster; "
+                    + "set that flag here")
+        }
         return .found
     }
 
@@ -199,6 +205,6 @@ extension Newcomer {
             listed: ListedMembers(configuration), peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
             mayFound: configuration.initialClusterState == .new, restorePath: configuration.initialRestore,
             remote: configuration.history.returnsFromRemote ? configuration.initialRestore : nil,
-            listeningTime: listeningTime)
+            listeningTime: listeningTime, hasRootPassword: !configuration.rootPasswordFile.isEmpty)
     }
 }

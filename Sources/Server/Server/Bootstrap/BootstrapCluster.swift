@@ -63,6 +63,9 @@ extension ServerConfiguration {
         guard initialRestore.isEmpty || joinsAutomatically && walDirectory == nil else {
             throw .fatal("--initial-restore needs --auto-join, and no --wal-dir; otherwise, use etcliteutl restore")
         }
+        guard rootPasswordFile.isEmpty || joinsAutomatically else {
+            throw .fatal("--initial-root-password-file needs --auto-join; otherwise, use etclitectl auth enable")
+        }
         guard !joinsAutomatically || discovery.token == nil && discovery.domain.isEmpty && joinPeers.isEmpty else {
             throw .fatal(
                 "--auto-join must know all members; name them in --initial-cluster, without discovery or -peers")

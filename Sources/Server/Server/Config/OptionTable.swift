@@ -22,6 +22,7 @@ enum OptionTable {
         "v2-max-events", "import-etcd", "auto-heal", "scrub-interval", "snapshot-format", "strict-alarms",
         "etcd-version",
         "open-v2-keys", "open-v3-keys", "legacy-auth", "import-etcd-dry-run", "auto-join", "initial-restore",
+        "initial-root-password-file",
     ])
 
     private static let byName: [String: Option] = Dictionary(
@@ -153,6 +154,9 @@ enum OptionTable {
             "initial-restore", .text, "",
             "Backup, etcd snapshot or archive from which --auto-join starts a new cluster; it may be the value of --archive-remote."
         ),
+        Option(
+            "initial-root-password-file", .text, "",
+            "File with the password of root. A cluster that --auto-join founds starts with v3 authentication on."),
         Option(
             "advertise-client-urls", .urls, "http://localhost:2379",
             "Comma-separated URLs at which clients reach this member."),

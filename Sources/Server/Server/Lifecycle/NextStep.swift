@@ -53,6 +53,12 @@ struct NextStep {
             run: "mv \(quoted(directory.path)) \(quoted(directory.path + ".removed"))")
     }
 
+    static func deleteClaim(ofPod pod: String) -> NextStep {
+        NextStep(
+            "If it is to stay out, lower the replicas as docs/helm.md says. To let it join again with an empty volume",
+            run: "kubectl delete pvc \(quoted("data-" + pod)) --wait=false && kubectl delete pod \(quoted(pod))")
+    }
+
     /// The message for a storage error that ends the server.
     static func describe(_ error: StorageError, in directory: DataDirectory) -> String {
         after(error, in: directory).appended(to: error.description)

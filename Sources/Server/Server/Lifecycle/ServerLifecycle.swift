@@ -346,6 +346,7 @@ final class ServerLifecycle: @unchecked Sendable {
             try EtcdMarker.create(in: directory.member)
             try bootstrap.stage.record(in: directory)
         }
+        let rootPassword = try RootPassword.read(configuration, for: directory, cost: api.bcryptCost)
         let stage = try resolveFoundingStage(isNew: !isMember)
         CacheScale.fit(budgetBytes: configuration.memory.budgetBytes)
         let log = ReplicaLog()
@@ -374,6 +375,7 @@ final class ServerLifecycle: @unchecked Sendable {
             try self.loop.submit { self.beginHealing(clients) }.wait()
         }
         let service = try isMember ? healer.healing(openRepairingLog) : open()
+        try rootPassword?.enforce(on: service, using: peerClient)
         // Serve peers from here on. Clients are served once the member is published.
         try loop.submit {
             self.peerListener?.secondaryProtocol = service.peerLinks?.secondaryProtocol
@@ -508,7 +510,10 @@ final class ServerLifecycle: @unchecked Sendable {
 
     /// The status is 0, so that a supervisor does not restart the member.
     private func exitAfterRemoval() -> Never {
-        Logger(label: "etcdserver").error("\(NextStep.moveAside(directory).appended(to: "this member stops"))")
+        // Nobody can enter a container whose process has ended.
+        let isPod = configuration.joinsAutomatically && environment["KUBERNETES_SERVICE_HOST"] != nil
+        let next = isPod ? NextStep.deleteClaim(ofPod: configuration.name) : .moveAside(directory)
+        Logger(label: "etcdserver").error("\(next.appended(to: "this member stops"))")
         notifySystemd("STOPPING=1")
         ProcessLog.flush()
         _exit(0)
@@ -531,6 +536,7 @@ final class ServerLifecycle: @unchecked Sendable {
     private func serveIfReady(_ clients: ClientLoops) {
         guard isPublished, isEstablished else { return }
         guard let replica else { preconditionFailure("the member was published before its replica started") }
+        replica.warnIfOpen(despite: configuration)
         do throws(StorageError) {
             try clients.startServing(replica).whenComplete { [self] _ in
                 healingReports?.cancel()
