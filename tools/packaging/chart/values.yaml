@@ -4,6 +4,9 @@
 image: ""
 imagePullSecrets: []
 
+# The name of the StatefulSet and the Service, in place of RELEASE-etclite. It cannot change after the install.
+fullnameOverride: ""
+
 # 1, 3 or 5. Raising it adds members. Lowering it is rejected until you have removed them.
 replicas: 3
 
@@ -23,6 +26,11 @@ tls:
   # With false, clients use plain text and need no certificate. Members always use mutual TLS with each other.
   clients: true
 
+auth:
+  # A Secret with the password of root, without a line break. A new or restored cluster then starts with authentication on.
+  existingSecret: ""
+  passwordKey: password
+
 # How long old revisions are kept. "0" leaves compaction to the client, such as kube-apiserver.
 compactionRetention: 1h
 
@@ -36,15 +44,29 @@ networkPolicy:
     - namespaceSelector: {}
 
 archive:
+  # A remote of rclone, such as s3:backups. The archive is NAMESPACE/RELEASE below it, and a cluster that has lost all its volumes
+  # returns from there. Before the first install, mark the archive as new: see "An archive in a bucket" in docs/helm.md.
+  remote: ""
+  # A Secret with rclone.conf, and any files that it names. It is mounted at /etc/etclite/rclone.
+  existingSecret: ""
   # A volume that all members can write to at once, such as {persistentVolumeClaim: {claimName: archive}}.
   # It is mounted at /archive, and the archive is the directory in it that is named like the StatefulSet.
   volume: {}
-  # Such as 30d. Empty keeps everything.
+  # How far back a restore can reach, such as 90d, or forever. Empty means 30d for a remote, and forever for a volume.
   retention: ""
+  # The CronJob that verifies a remote, and then prunes it.
+  job:
+    schedule: "17 3 * * *"
+    # How far back it verifies. Keep this longer than the time between two runs.
+    verifyLast: 48h
+    # Empty for those of a member.
+    resources: {}
+    # For the test restores, which need space for three copies of the data. Empty for an emptyDir.
+    scratchVolume: {}
 
 restore:
   # The backup, etcd snapshot or archive from which a new cluster starts, as a path in the first Pod.
-  # It has no effect while any member has data.
+  # It wins over archive.remote, and has no effect while any member has data.
   path: ""
 
 # These need the Prometheus Operator.
@@ -56,8 +78,35 @@ prometheus:
 
 # More flags for the server, such as --history-retention=72h.
 extraArgs: []
+# Added to env, envFrom, volumes and volumeMounts of the members and of the archive's job.
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# Added to all Pods.
+podLabels: {}
+podAnnotations: {}
+
+# Without any of these, the Pods use the namespace's default account. They never call Kubernetes' API.
+serviceAccount:
+  # Labels or annotations also make the chart create the account.
+  create: false
+  # The account to use. One that the chart creates is otherwise named like the StatefulSet.
+  name: ""
+  labels: {}
+  annotations: {}
+
+# With true, the Pods run as user and group 10001. With false, the platform must assign the IDs. auto is false only on OpenShift.
+fixedUserID: auto
+# Each field replaces that of the default, which meets the Pod Security Standard "restricted".
+podSecurityContext: {}
+containerSecurityContext: {}
 
 # Replaces the default, which prefers a node for each member.
 affinity: {}
 nodeSelector: {}
 tolerations: []
+priorityClassName: ""
+# A constraint without a labelSelector counts the members of this release.
+topologySpreadConstraints: []

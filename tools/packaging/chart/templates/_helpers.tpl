@@ -1,8 +1,14 @@
+{{/*
+`helm upgrade --reuse-values` ignores the values.yaml of the new chart. So a value that 1.1.0 lacks may be missing, along with its
+parent, and its default belongs in the template.
+*/}}
+
 {{/* The name of the StatefulSet and the Service. The members' URLs and claims depend on it, so it must never change. */}}
 {{- define "etclite.name" -}}
 {{- $name := contains "etclite" .Release.Name | ternary .Release.Name (print .Release.Name "-etclite") -}}
+{{- $name = .Values.fullnameOverride | default $name -}}
 {{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" $name) -}}
-{{- fail (printf "%s must begin with a letter, and have no dot and at most 52 characters; choose another release name" $name) -}}
+{{- fail (printf "%s must begin with a letter, and have no dot and at most 52 characters; choose another release name or fullnameOverride" $name) -}}
 {{- end -}}
 {{- $name -}}
 {{- end }}
@@ -33,19 +39,49 @@ namespace: {{ quote .Release.Namespace }}
 labels: {{ include "etclite.memberLabels" . }}
 {{- end }}
 
-{{/* The settings that the members' Pods share with the test's. They meet the Pod Security Standard "restricted". */}}
+{{/* Takes a list of the context and the name of the Pod's role. The labels that selectors use cannot be replaced. */}}
+{{- define "etclite.podLabels" -}}
+{{- $own := dict "app.kubernetes.io/name" (last .) "app.kubernetes.io/instance" (first .).Release.Name -}}
+{{ merge $own ((first .).Values.podLabels | default dict) | toJson }}
+{{- end }}
+
+{{- define "etclite.createsAccount" -}}
+{{- with .Values.serviceAccount }}{{ if or .create .labels .annotations }}true{{ end }}{{ end }}
+{{- end }}
+
+{{/* Empty for the namespace's default account. */}}
+{{- define "etclite.account" -}}
+{{ (.Values.serviceAccount).name | default (and (include "etclite.createsAccount" .) (include "etclite.name" .)) }}
+{{- end }}
+
+{{/* The archive's place in the bucket. A cluster returns from there, so it must never change. */}}
+{{- define "etclite.remote" -}}
+{{- $base := .Values.archive.remote -}}
+{{ $base }}{{ if not (regexMatch "[:/]$" $base) }}/{{ end }}{{ .Release.Namespace }}/{{ .Release.Name }}
+{{- end }}
+
+{{/* Takes a list of two maps. Unlike `merge`, it replaces whole fields, also with false or 0. */}}
+{{- define "etclite.override" -}}
+{{- $result := first . }}
+{{- range $key, $value := last . }}{{ $_ := set $result $key $value }}{{ end }}
+{{- toJson $result }}
+{{- end }}
+
+{{/* The settings of all Pods. The defaults meet the Pod Security Standard "restricted". */}}
 {{- define "etclite.pod" -}}
 automountServiceAccountToken: false
+{{- with include "etclite.account" . }}
+serviceAccountName: {{ quote . }}
+{{- end }}
 # A Service named etcd would set variables that begin with ETCD_.
 enableServiceLinks: false
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 10001
-  runAsGroup: 10001
-  fsGroup: 10001
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
-{{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+{{- $context := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- $isOpenShift := .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
+{{- if kindIs "bool" .Values.fixedUserID | ternary .Values.fixedUserID (not $isOpenShift) }}
+{{- $context = merge $context (dict "runAsUser" 10001 "runAsGroup" 10001 "fsGroup" 10001) }}
+{{- end }}
+securityContext: {{ include "etclite.override" (list $context .Values.podSecurityContext) }}
+{{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
 {{- if $value }}
 {{ $key }}: {{ toJson $value }}
 {{- end }}
@@ -55,14 +91,56 @@ securityContext:
 {{- define "etclite.container" -}}
 image: {{ required "the image is in no public registry; push it to yours, and add --set image=REGISTRY/etclite:VERSION" .Values.image | quote }}
 terminationMessagePolicy: FallbackToLogsOnError
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
+{{- $context := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
+securityContext: {{ include "etclite.override" (list $context .Values.containerSecurityContext) }}
 {{- end }}
 
+{{/* The credentials of etclitectl and etcliteutl. */}}
 {{- define "etclite.clientVariables" -}}
+{{- if .Values.tls.clients }}
 - {name: ETCDCTL_CACERT, value: /etc/etclite/tls/ca.crt}
 - {name: ETCDCTL_CERT, value: /etc/etclite/tls/tls.crt}
 - {name: ETCDCTL_KEY, value: /etc/etclite/tls/tls.key}
+{{- end }}
+{{- with (.Values.auth).existingSecret }}
+- name: ROOT_PASSWORD
+  valueFrom: {secretKeyRef: {name: {{ quote . }}, key: {{ include "etclite.passwordKey" $ }}}}
+{{- /* ETCDCTL_PASSWORD would also apply to a --user on the command line. */}}
+- {name: ETCDCTL_USER, value: "root:$(ROOT_PASSWORD)"}
+{{- end }}
+{{- end }}
+
+{{- define "etclite.passwordKey" -}}
+{{ .Values.auth.passwordKey | default "password" | quote }}
+{{- end }}
+
+{{/* The members and the archive's job share these variables, mounts and volumes, so that both reach the same bucket. */}}
+{{- define "etclite.sharedVariables" -}}
+- {name: TMPDIR, value: /tmp}
+{{- if .Values.archive.existingSecret }}
+- {name: RCLONE_CONFIG, value: /etc/etclite/rclone/rclone.conf}
+{{- end }}
+{{- range .Values.extraEnv }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{- define "etclite.sharedMounts" -}}
+- {name: tmp, mountPath: /tmp}
+{{- if .Values.archive.existingSecret }}
+- {name: rclone, mountPath: /etc/etclite/rclone, readOnly: true}
+{{- end }}
+{{- range .Values.extraVolumeMounts }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{- define "etclite.sharedVolumes" -}}
+{{- with .Values.archive.existingSecret }}
+- name: rclone
+  secret: {secretName: {{ quote . }}, defaultMode: 0440}
+{{- end }}
+{{- range .Values.extraVolumes }}
+- {{ toJson . }}
+{{- end }}
 {{- end }}

@@ -11,6 +11,6 @@ metadata:
   {{- include "etclite.metadata" . | nindent 2 }}
 data:
   ETCD_INITIAL_CLUSTER: {{ join "," $members | quote }}
-  {{- with .Values.restore.path }}
+  {{- with .Values.restore.path | default (and .Values.archive.remote (include "etclite.remote" .)) }}
   ETCD_INITIAL_RESTORE: {{ quote . }}
   {{- end }}

@@ -15,9 +15,19 @@ spec:
     matchLabels: {{ include "etclite.memberLabels" . }}
   template:
     metadata:
-      labels: {{ include "etclite.memberLabels" . }}
+      labels: {{ include "etclite.podLabels" (list . "etclite") }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
       {{- include "etclite.pod" . | nindent 6 }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints:
+        {{- range . }}
+        {{- $members := dict "labelSelector" (dict "matchLabels" (include "etclite.memberLabels" $ | fromYaml)) }}
+        - {{ include "etclite.override" (list $members .) }}
+        {{- end }}
+      {{- end }}
       {{- with .Values.affinity }}
       affinity: {{ toJson . }}
       {{- else }}
@@ -59,15 +69,29 @@ spec:
             - --peer-skip-client-san-verification
             {{- if .Values.archive.volume }}
             - --archive-dir=/archive/{{ $name }}
-            {{- with .Values.archive.retention }}
-            - --archive-retention={{ . }}
+            {{- if ne (.Values.archive.retention | default "forever") "forever" }}
+            - --archive-retention={{ .Values.archive.retention }}
             {{- end }}
             {{- end }}
-            {{- range .Values.extraArgs }}
+            {{- if .Values.archive.remote }}
+            - {{ print "--archive-remote=" (include "etclite.remote" .) | quote }}
+            {{- end }}
+            {{- if (.Values.auth).existingSecret }}
+            - --initial-root-password-file=/etc/etclite/root/password
+            {{- end }}
+            {{- $arguments := .Values.extraArgs | default list }}
+            {{- /* That flag guards against an empty cluster, but it would also forbid a restored one. */}}
+            {{- if or .Values.restore.path .Values.archive.remote }}
+            {{- $arguments = without $arguments "--initial-cluster-state=existing" }}
+            {{- end }}
+            {{- range $arguments }}
             - {{ quote . }}
             {{- end }}
           envFrom:
             - configMapRef: {name: {{ $name }}}
+            {{- range .Values.extraEnvFrom }}
+            - {{ toJson . }}
+            {{- end }}
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -76,9 +100,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.annotations['etclite/force-new-cluster']"}}
             # For `kubectl exec POD -- etclitectl ...`.
             - {name: ETCDCTL_ENDPOINTS, value: "{{ $scheme }}://localhost:2379"}
-            {{- if .Values.tls.clients }}
             {{- include "etclite.clientVariables" . | nindent 12 }}
-            {{- end }}
+            {{- include "etclite.sharedVariables" . | nindent 12 }}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
@@ -97,7 +120,10 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/etclite}
             - {name: tls, mountPath: /etc/etclite/tls, readOnly: true}
-            - {name: tmp, mountPath: /tmp}
+            {{- include "etclite.sharedMounts" . | nindent 12 }}
+            {{- if (.Values.auth).existingSecret }}
+            - {name: root-password, mountPath: /etc/etclite/root, readOnly: true}
+            {{- end }}
             {{- if .Values.archive.volume }}
             - {name: archive, mountPath: /archive}
             {{- end }}
@@ -108,6 +134,14 @@ spec:
             defaultMode: 0440
         - name: tmp
           emptyDir: {}
+        {{- include "etclite.sharedVolumes" . | nindent 8 }}
+        {{- with (.Values.auth).existingSecret }}
+        - name: root-password
+          secret:
+            secretName: {{ quote . }}
+            items: [{key: {{ include "etclite.passwordKey" $ }}, path: password}]
+            defaultMode: 0440
+        {{- end }}
         {{- with .Values.archive.volume }}
         - name: archive
           {{- toYaml . | nindent 10 }}
