@@ -58,10 +58,15 @@ class Gateway:
     """The JSON gateway. Each request has its own connection, so that the Service spreads them over all ready members."""
 
     def __init__(self, url, ca=None, certificate=None, key=None):
-        self.url, self.tls = url, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        if ca:
-            self.tls.load_verify_locations(ca)
-            self.tls.load_cert_chain(certificate, key)
+        self.url, self.ca, self.certificate, self.key = url, ca, certificate, key
+        self.load_certificates()
+
+    def load_certificates(self):
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        if self.ca:
+            tls.load_verify_locations(self.ca)
+            tls.load_cert_chain(self.certificate, self.key)
+        self.tls = tls
 
     def open(self, path, body):
         request = urllib.request.Request(f"{self.url}/v3/{path}", json.dumps(body).encode(), {"Content-Type": "application/json"})
@@ -120,6 +125,9 @@ class Workload:
         listed = self.gateway.call("kv/range", WRITES)
         self.awaits_restore = False
         self.watched, self.watched_revision = sorted(map(as_write, listed["kvs"])), int(listed["header"]["revision"])
+
+    def load_certificates(self):
+        self.gateway.load_certificates()
 
     def expect_restore(self):
         """The watch must be told to list again, once."""
