@@ -312,12 +312,12 @@ def root_password_precedes_the_first_client(release):
         read = """curl -sS -m 2 -d '{"key": "YQ==", "serializable": true}' http://$address:2379/v3/kv/range"""
         ask = f"address=$(kubectl get pod etclite-0 -o jsonpath={{.status.podIP}}); {read}"
 
-        def is_refused():
+        def is_rejected():
             answer = release.shell(ask)
             assert "header" not in answer, f"an anonymous client was served: {answer}"
             return "user name is empty" in answer
 
-        wait_until("an anonymous client is refused", is_refused)
+        wait_until("an anonymous client is rejected", is_rejected)
         wait_until("the member is ready", release.ready)
 
     install = "helm install etclite $CHART --set image=$IMAGE,replicas=1,tls.clients=false,auth.existingSecret=etclite-root"
@@ -340,6 +340,7 @@ def root_password_precedes_the_first_client(release):
     release.shell("kubectl exec etclite-0 -- sh -c 'etclitectl auth disable && etclitectl user delete root'")
     release.follow("A root password", 2)
     expect_closed()
+    assert "root" in release.ctl("user list")["users"]
 
 
 def create_secrets(release, encryption="right"):
