@@ -18,6 +18,10 @@ struct MonitoringTests {
         return rows
     }
 
+    private static func remoteFlags(in testDir: TestDirectory) -> [String] {
+        ["--archive-remote=:local:" + testDir("remote"), "--archive-interval=2s"]
+    }
+
     /// Three members with every optional metric, after a little traffic.
     private static func cluster(in testDir: TestDirectory, flags: [String] = []) throws -> LocalCluster {
         let cluster = try LocalCluster(
@@ -45,8 +49,7 @@ struct MonitoringTests {
     @Test("docs/metrics.md lists exactly the metrics that a member serves, with their types")
     func tableMatchesServedMetrics() throws {
         let testDir = try TestDirectory()
-        let remote = ["--archive-remote=:local:" + testDir("remote"), "--archive-interval=2s"]
-        let cluster = try Self.cluster(in: testDir, flags: remote)
+        let cluster = try Self.cluster(in: testDir, flags: Self.remoteFlags(in: testDir))
         let listed = try Self.table().filter { !["absent", "proxy"].contains($0.value.status) }.mapValues(\.type)
         var served: [String: String] = [:]
         // A busy member omits the number of keys.
@@ -106,7 +109,7 @@ struct MonitoringTests {
         .enabled(if: ["prometheus", "promtool"].allSatisfy(Program.isInstalled), "needs prometheus"))
     func prometheusAnswersDashboardAndRules() throws {
         let testDir = try TestDirectory()
-        let cluster = try Self.cluster(in: testDir)
+        let cluster = try Self.cluster(in: testDir, flags: Self.remoteFlags(in: testDir))
         try Files.write(Array(try MetricsPage(port: cluster.ports[0]).text.utf8), to: testDir("page"))
         let lint = try Run("sh", ["-c", #"promtool check metrics <"$0""#, testDir("page")])
         // Some of etcd's names break the naming conventions, as does the unit of one name that is already released.

@@ -54,6 +54,19 @@ struct GoldenFileTests {
         server.kill()
     }
 
+    @Test(arguments: Golden.releases.filter { !["1.0", "1.1"].contains($0) }, ["remote", "remote-chosen"])
+    func emptyMemberReturnsFromAReleasedRemoteArchive(release: String, name: String) throws {
+        try Program.skipUnlessInstalled("rclone")
+        var files = try GoldenFiles(of: release)
+        let remote = ":local:" + files.directory(name)
+        let server = try files.serve(
+            "empty", "--auto-join", "--archive-remote=" + remote, "--initial-restore=" + remote, "--archive-interval=1s"
+        )
+        defer { server.kill() }
+        #expect(
+            try files.run("etclitectl get /app/a").text == (name == "remote" ? "/app/a\nsecond\n" : "/app/a\nfirst\n"))
+    }
+
     @Test(arguments: Golden.releases)
     func importedMemberServesItsKeysAndItsVote(release: String) throws {
         var files = try GoldenFiles(of: release)
