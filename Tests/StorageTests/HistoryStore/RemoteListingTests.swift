@@ -100,4 +100,11 @@ import Testing
         let message = RcloneEnvironment(["AWS_SECRET_ACCESS_KEY": "hunter2"]).lastError(in: Array(output.utf8))
         #expect(message.hasPrefix("Failed") && message.hasSuffix("denied status 403") && !message.contains("hunter"))
     }
+
+    @Test func malformedLineOfTheConfigurationIsNotQuoted() {
+        let start = #"Failed to load config file "/rclone.conf": "#
+        let output = "2027/01/03 15:42:01 \(start)could not parse line: hunter2\n"
+        let message = RcloneEnvironment([:]).lastError(in: Array(output.utf8))
+        #expect(message == start + "a line is neither a section nor a setting")
+    }
 }

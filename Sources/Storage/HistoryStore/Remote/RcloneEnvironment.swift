@@ -44,6 +44,10 @@ struct RcloneEnvironment: Sendable {
             value.count >= 4 && Self.secretWords.contains { name.contains($0) }
         }
         for secret in secrets.values.sorted(by: { $0.count > $1.count }) { text = text.replacing(secret, with: "***") }
+        // rclone quotes the line, which is often a key that was wrapped or has lost its name.
+        if let found = text.firstRange(of: "could not parse line") {
+            text = String(text[..<found.lowerBound]) + "a line is neither a section nor a setting"
+        }
         var lines = text.split(whereSeparator: \.isNewline)[...]
         let stamp = "0000/00/00 00:00:00 "
         if let last = lines.lastIndex(where: { $0.starts(with: stamp) { $1 == "0" ? $0.isNumber : $0 == $1 } }) {
