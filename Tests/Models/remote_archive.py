@@ -197,6 +197,29 @@ def three_members_return_only_when_all_are_empty():
     expect_outlook(first, "none")
 
 
+def founding_that_is_given_up_leaves_no_copy_of_the_store():
+    cluster = Cluster(3).found()
+    cluster.write()
+    first, second, third = cluster.members
+    first.kill()
+    served = Path(first.dir, "member").rename(Path(SCRATCH, "served"))
+    cluster.lose()
+    kept = Path(first.dir, "former-members", "served")
+    os.mkdir(first.dir, 0o700)
+    kept.mkdir(parents=True)
+    served.rename(kept / "member")
+    third.environment["ETCLITE_FAILPOINT"] = "auto-join.caught-up"
+    cluster.start()
+    assert third.process.wait(120) == -signal.SIGKILL
+    del third.environment["ETCLITE_FAILPOINT"]
+    expect_log(first, "no vote yet for m2;")
+    cluster.lose([second])
+    cluster.start()
+    cluster.expect_serving()
+    assert all("moved the files" in member.log() for member in (first, third))
+    assert [path for member in cluster.members for path in Path(member.dir).glob("former-members/*")] == [kept]
+
+
 def no_revision_is_repeated_through_random_faults_and_a_clock_that_goes_back():
     seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
     print("SEED", seed, flush=True)
@@ -437,6 +460,7 @@ SCENARIOS = (
     full_store_returns_on_a_volume_of_the_same_size,
     three_members_return_only_when_all_are_empty,
     copy_waits_for_a_writing_original_and_a_person_chooses_between_them,
+    founding_that_is_given_up_leaves_no_copy_of_the_store,
     short_gap_is_accepted,
     wrong_password_starts_no_empty_cluster_and_is_not_logged,
     write_that_is_archived_during_the_restore_is_not_lost,

@@ -56,10 +56,26 @@ final class RemoteReturn {
             // A restore that was overtaken or killed has left a copy of the store.
             let work = InitialRestore.workDirectory(in: directory).path
             for path in [work, work + ".partial"] { try FileOperations.removeTree(path) }
+            if isJoining { try removeAbandonedFoundings() }
             return false
         }
         try InitialRestore.install(in: directory)
         return true
+    }
+
+    /// Removes the directories of foundings that were given up, because a full store does not fit beside a copy of
+    /// itself. They have no write of a client. Call it only when the archive or a leader offers the data again.
+    private func removeAbandonedFoundings() throws(StorageError) {
+        let work = InitialRestore.workDirectory(in: directory).path
+        for name in FileOperations.names(in: directory.formerMembers) {
+            let former = DataDirectory(path: directory.formerMembers + "/" + name)
+            guard FoundingStage(of: former) == .provisional else { continue }
+            // In place, an interruption could remove the marks and leave the data for good.
+            try FileOperations.removeTree(work)
+            try FileOperations.rename(former.path, to: work)
+            try FileOperations.removeTree(work)
+            log.notice("removed \(former.path), whose founding was given up before it admitted a client")
+        }
     }
 
     private func advance(with sizes: [String: Int], listedAt time: ContinuousClock.Instant) -> String? {
@@ -120,6 +136,7 @@ final class RemoteReturn {
             throw .rejected("it has no base snapshot; the timelines are \(all)")
         }
         log.notice("restoring timeline \(timeline) of \(remote)")
+        try removeAbandonedFoundings()
         let builder = try InitialRestore.makeBuilder(in: directory)
         let source = ArchiveSource(remote: rclone.files(sizes), scratchPrefix: builder.scratch + "/files")
         let plan = try ArchiveRestore(remote, source: source, timeline: timeline.description, to: .index(index))

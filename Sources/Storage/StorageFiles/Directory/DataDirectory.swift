@@ -189,6 +189,9 @@ package final class DataDirectory {
         placement = try LogPlacement(self, in: walDirectory)
     }
 
+    /// The parent of the directories that `setAside` makes.
+    package var formerMembers: String { path + "/former-members" }
+
     /// Leaves the directory without a member, in one rename, and deletes nothing.
     ///
     /// - Parameter name: The ID of the member.
@@ -197,11 +200,11 @@ package final class DataDirectory {
         try lock()
         defer { unlock() }
         placement = try LogPlacement(self, in: nil)
-        var former = DataDirectory(path: path + "/former-members/" + name)
+        var former = DataDirectory(path: formerMembers + "/" + name)
         // A copy of one volume can return several times.
         for number in 2... {
             guard FileOperations.exists(former.member) else { break }
-            former = DataDirectory(path: path + "/former-members/\(name).\(number)")
+            former = DataDirectory(path: formerMembers + "/\(name).\(number)")
         }
         try FileOperations.makeDurableDirectory(former.path)
         Failpoint.hit("auto-join.setting-aside")
