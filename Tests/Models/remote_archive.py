@@ -330,6 +330,10 @@ def corrupt_end_and_long_gap_wait_for_a_person():
     cluster.keys = keys
     cluster.expect_serving()
     cluster.write()
+    # The accepted gap fails the scheduled verification only while it is recent.
+    tool("verify", "--since=1h ago", status=1)
+    tool("verify", "--since=1s ago", "--timeline", timeline, status=1)
+    assert tool("verify", "--since=1s ago").count("another has replaced it") == 1
 
 
 def short_gap_is_accepted():

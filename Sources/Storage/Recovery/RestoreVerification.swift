@@ -68,8 +68,25 @@ package struct RestoreVerification: Sendable {
         for directory in try timeline.map({ (id) throws(StorageError) in [try archive.open(timeline: id).path] })
             ?? archive.directories
         {
+            if timeline == nil, isSuperseded(directory, in: archive.source, names: remote?.names ?? []) {
+                notices.append("\(directory) was not verified: it ended before --since, and another has replaced it")
+                continue
+            }
             try verify(directory, from: archive.source, in: scratch.path, progress)
         }
+    }
+
+    /// Whether a timeline of `--archive-remote` ends before `since`, and a return would restore another.
+    ///
+    /// A lost cluster may leave a gap or half a file at its end. Nothing ever removes those, so they would fail every
+    /// scheduled verification, and hold back the pruning that follows it.
+    private func isSuperseded(_ path: String, in source: ArchiveSource, names: [String]) -> Bool {
+        guard source.rclone != nil, case .time(let time)? = since,
+            case .restore(let latest) = RemoteListing(names: names).verdict,
+            let own = Archive.timeline(of: path), own != latest.timeline,
+            let outline = try? ArchivedTimeline(path, source: source).outline(), let end = outline.windows.last?.end
+        else { return false }
+        return end.time < time
     }
 
     /// The first lack of scratch space. It makes sound files look unreadable, so no problem is reported then.
