@@ -15,7 +15,8 @@ extension RemoteListing {
             return "\(remote) lists no data, but has \(foreignName ?? "the records of an earlier cluster"). Check the "
                 + "path and the password; give a new cluster a path of its own"
         case .noLatestTimeline:
-            let list = timelines.map { "\($0) ends at index \(ends[$0] ?? 0)" }.joined(separator: ", ")
+            // Their last indexes would suggest that the highest is the latest.
+            let list = timelines.map(\.description).joined(separator: ", ")
             return "no timeline of \(remote) has seen all the others, and one may belong to a cluster that still runs "
                 + "(\(list)). This command decides, and without --timeline compares them: "
                 + Self.chooseCommand(remote, timeline: "ID")
