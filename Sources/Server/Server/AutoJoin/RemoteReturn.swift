@@ -38,6 +38,8 @@ final class RemoteReturn {
     /// - Returns: The reason to wait; nil if the cluster may be founded now.
     func advance() -> String? {
         if let waiting, .now < waiting.until { return waiting.reason }
+        // If rclone hangs, the log would otherwise end with a reason that no longer holds.
+        if waiting == nil { log.notice("asking rclone for the files of \(remote)") }
         let start = ContinuousClock.now
         let listed = Result<[String: Int], StorageError> { () throws(StorageError) in try rclone.list() }
         let next = ContinuousClock.now + max(min(interval, .seconds(5)), start.duration(to: .now))
