@@ -122,6 +122,7 @@ package struct Rclone: Sendable {
         let result = try program.run(cancellation)
         guard let failure = result.failure else { return result.output }
         if mayBeAbsent, result.exitCode == Self.directoryNotFound { return [] }
-        throw .failed("rclone \(failure): \(environment.lastError(in: result.messages))")
+        let message = environment.lastError(in: result.messages)
+        throw .failed(message.isEmpty ? "rclone \(failure)" : "rclone \(failure): \(message)")
     }
 }
