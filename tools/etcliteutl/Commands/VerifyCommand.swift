@@ -132,7 +132,8 @@ struct VerifyCommand: ParsableCommand {
             let flags =
                 remote.restoreCommand != nil
                 ? "--restore-command ... --list-command ..." : flag + SafeText.shellQuoted(source)
-            verdict.commands = ["etcliteutl restore \(flags) --dry-run"]
+            let selection = timeline.map { " --timeline \(SafeText.shellQuoted($0))" } ?? ""
+            verdict.commands = ["etcliteutl restore \(flags)\(selection) --dry-run"]
         }
         return verdict
     }
