@@ -73,7 +73,7 @@ final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCa
 
     var idleSince: NIODeadline? {
         if tlsSession?.hasCertificate == true || account.connection.hasUser { return nil }
-        let isTransferring = (unsentBytes > 0 || account[.request] > 0) && !account.isStalled
+        let isTransferring = writer.needsFlush || (unsentBytes > 0 || account[.request] > 0) && !account.isStalled
         let isClientsTurn = currentExchange?.wantsBody ?? true
         return listener.limits.isMetricsPort || isClientsTurn && !isTransferring ? lastUse : nil
     }
@@ -189,7 +189,7 @@ final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCa
         }
         isProcessing = false
         if isInputClosed, !isAwaitingTimeSlice { closeAfterEndOfInput() }
-        if writer.needsFlush { flush() }
+        if writer.needsFlush { flushAfterOtherReads() }
         updateMemoryCharge(exactly: false)
         if input.readableBytes == 0 {
             // Release the read buffer, so that an idle connection or watcher holds none.
@@ -201,6 +201,13 @@ final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCa
             isReadDeferred = false
             context?.read()
         }
+    }
+
+    /// Lets the loop serve its other ready connections first, so that it makes their system calls together. At 64
+    /// connections, that raises the rate of cached v2 GETs by almost half. A backlog must be charged at once.
+    private func flushAfterOtherReads() {
+        guard writer.isWritable else { return flush() }
+        listener.loop.assumeIsolated().execute { [self] in if writer.needsFlush { flush() } }
     }
 
     /// Defers `process` to a later event-loop tick. The caller may be sending many responses, and the next request of
@@ -463,6 +470,7 @@ final class HTTP1Connection: ChannelDuplexHandler, ConnectionListElement, HTTPCa
     /// Closes the connection. In the middle of a response no close_notify is sent, so that the client can detect the
     /// truncation.
     func close() {
+        if writer.needsFlush { flush() }
         guard tlsSession != nil, isIdle, unsentBytes == 0 else { return closeImmediately() }
         state = .lingering(deadline: listener.second + HTTPServerLimits.lingerSeconds)
         context?.close(promise: nil)
