@@ -152,7 +152,8 @@ struct RestoreCommand: ParsableCommand {
         let source = ArchiveSource(remote: try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
         var timeline = timeline
         // For several members the latest timeline is no default, because it changes when the first of them starts.
-        if timeline == nil, source.rclone != nil, member.otherMembers.isEmpty,
+        // Nor is it for an earlier moment, at which another timeline may have been the cluster's.
+        if timeline == nil, until.to == nil, source.rclone != nil, member.otherMembers.isEmpty,
             case .restore(let latest) = RemoteListing(names: try source.list(archive)).verdict
         {
             timeline = latest.timeline.description
