@@ -49,7 +49,7 @@ struct MemoryShareTests {
         for (number, account) in waiting.enumerated() {
             _ = account.reserve(.response, 1 << 20) { granted.append(number) }
         }
-        for account in held.prefix(7) { account.close() }
+        for account in held.prefix(8) { account.close() }
         runGrants()
         #expect(granted.first == 10 && granted.count < 4)
         for account in waiting + held { account.close() }

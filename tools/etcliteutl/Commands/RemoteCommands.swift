@@ -10,7 +10,7 @@ struct MarkNewCommand: ParsableCommand {
             With a wrong password or path, an archive that has data looks empty too, so check both first.
             A cluster whose --initial-restore names an empty archive waits for this mark. It has no effect once there is data.
             """
-    ).withExamples("--archive-remote s3:backups/prod")
+    ).withExamples("--archive-remote s3:backups/prod", "--archive-remote vault:default/etclite")
 
     @Option(help: RemoteOptions.help)
     var archiveRemote: String
@@ -36,7 +36,7 @@ struct ChooseCommand: ParsableCommand {
             Adds a record to the archive, and deletes nothing. The choice lapses when another timeline grows or begins. \
             With --to it also lapses when the chosen one grows, so stop the members first.
             """
-    ).withExamples("--archive-remote s3:backups/prod --to '1h ago'")
+    ).withExamples("--archive-remote s3:backups/prod", "--archive-remote s3:backups/prod --to '1h ago'")
 
     @Option(help: RemoteOptions.help)
     var archiveRemote: String
