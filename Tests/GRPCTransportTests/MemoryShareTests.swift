@@ -49,7 +49,7 @@ struct MemoryShareTests {
         for (number, account) in waiting.enumerated() {
             _ = account.reserve(.response, 1 << 20) { granted.append(number) }
         }
-        for account in held.prefix(8) { account.close() }
+        for account in held.prefix(7) { account.close() }
         runGrants()
         #expect(granted.first == 10 && granted.count < 4)
         for account in waiting + held { account.close() }
@@ -74,7 +74,7 @@ struct MemoryShareTests {
         }
     }
 
-    @Test func connectionsOfOneCallerGetTheOverdraftInTheOrderOfArrival() {
+    @Test func newClaimDoesNotWaitForAllOlderOnesOfItsCaller() {
         let calls = (0..<20).map { _ in call() }
         var granted: [Int] = []
         for (number, account) in calls.enumerated() {
@@ -85,7 +85,7 @@ struct MemoryShareTests {
         }
         calls[0].close()
         runGrants()
-        #expect(granted == Array(1..<20))
+        #expect(granted.prefix(4) == [19, 1, 2, 3])
     }
 
     @Test func smallResponsePassesTheWaitingListsOfItsConnection() {

@@ -32,6 +32,10 @@ final class MemoryLedger {
         fileprivate var usage = Usage()
         fileprivate var clientCount = 0
         fileprivate var lastTurn = 0
+        /// The last client that began to wait while it held nothing. It must not wait for any number of stalled ones,
+        /// so it may use the whole share, and gets every other turn at the overdraft.
+        fileprivate weak var newcomer: Client?
+        fileprivate var prefersNewcomer = false
         /// The number of holds on each shared buffer, by its address.
         fileprivate var holds: [UInt: Int] = [:]
         /// Hosts have none, because a client may have any number of addresses.
@@ -232,10 +236,10 @@ final class MemoryLedger {
     }
 
     /// The buffers that the client may add. The last part of the share is for the caller's connections that neither
-    /// hold nor wait for any.
+    /// hold nor wait for any, and for its newcomer.
     private func bufferRoom(for client: Client, in share: Int) -> Int {
         let unused = share - client.caller.usage.buffers
-        if client.usage.buffers == 0, client.claimedBytes == 0 { return unused }
+        if client.usage.buffers == 0, client.claimedBytes == 0 || client.caller.newcomer === client { return unused }
         let keptForIdleClients = max(share / 8, min(share / 2, poolBytes(of: client.caller) / 32))
         return unused - keptForIdleClients
     }
@@ -263,6 +267,7 @@ final class MemoryLedger {
         overdraft = holder
         lastNumber += 1
         holder.client.caller.lastTurn = lastNumber
+        holder.client.caller.prefersNewcomer.toggle()
     }
 
     // MARK: Waiting
@@ -272,6 +277,7 @@ final class MemoryLedger {
         lastNumber += 1
         claim.number = lastNumber
         claim.ticket = client.claims.append(claim, from: claim.holder.buffers > 0)
+        if client.claimedBytes + client.usage.buffers == 0 { client.caller.newcomer = client }
         if client.caller.usage.buffers == 0, !client.caller.isAnonymous { latestCaller = client.caller }
         client.claimedBytes += claim.bytes
         if !exchange(&client.isListed, with: true) { waiting.append(client) }
@@ -306,7 +312,11 @@ final class MemoryLedger {
         for client in waiting {
             while let claim = client.claims.first, fits(claim.bytes, .buffers, claim.holder) { grant(claim) }
         }
-        func turn(_ claim: Claim) -> (Int, Int) { (claim.holder.client.caller.lastTurn, claim.number) }
+        func turn(_ claim: Claim) -> (Int, Int) {
+            let caller = claim.holder.client.caller
+            let goesFirst = caller.prefersNewcomer && caller.newcomer === claim.holder.client
+            return (caller.lastTurn, goesFirst ? 0 : claim.number)
+        }
         if overdraft == nil, let claim = waiting.compactMap(\.claims.first).min(by: { turn($0) < turn($1) }) {
             beginOverdraft(claim.holder)
             grant(claim)
