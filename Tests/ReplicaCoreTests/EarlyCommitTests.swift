@@ -33,6 +33,11 @@ struct EarlyCommitTests {
         #expect(isAnnounced == (kind == .keys || kind == .mvcc))
     }
 
+    @Test mutating func largeEntryIsNotAnnounced() {
+        let isAnnounced = announces(Cluster.set(1, value: Array(repeating: 0, count: 100_000)))
+        #expect(!isAnnounced)
+    }
+
     @Test mutating func readsGoOnWhenBothFollowersStopSyncingAtOnce() {
         let isAnnounced = announces(Cluster.set(1))
         #expect(isAnnounced)

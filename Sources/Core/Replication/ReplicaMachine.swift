@@ -237,5 +237,9 @@ package struct ReplicaMachine: Sendable {
 extension EntryPayload {
     /// Whether a follower may apply the entry before the leader knows that it is committed. The leader checks requests
     /// against its applied users, members and alarms, so only changes of keys and leases may.
-    fileprivate var mayCommitEarly: Bool { kind == EntryKind.keys.rawValue || kind == EntryKind.mvcc.rawValue }
+    fileprivate var mayCommitEarly: Bool {
+        // Reads wait for an announced entry, and a large one can spend seconds on a slow link.
+        let maxBytes = 64 << 10
+        return (kind == EntryKind.keys.rawValue || kind == EntryKind.mvcc.rawValue) && size <= maxBytes
+    }
 }
