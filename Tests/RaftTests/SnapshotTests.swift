@@ -9,6 +9,21 @@ struct SnapshotReceiverTests {
         .snapshotReceived(from: from, term: Term(term), position, five)
     }
 
+    @Test("A peer that declines a snapshot, which only a delayed rejection had caused, is probed again")
+    func delayedRejectionDoesNotCauseEndlessSnapshots() {
+        var harness = RaftHarness(voters: [1, 2])
+        harness.becomeLeader()
+        harness.propose(2)
+        harness.persistAll()
+        harness.acknowledge(by: [2])
+        harness.step(.logCompacted(at(3, in: 1)))
+        #expect(harness.receive(2, 1, .appendRejected(previous: 3, hint: at(1, in: 1))).needSnapshot == [2])
+        harness.step(.snapshotSent(2, at(3, in: 1), succeeded: false))
+        harness.step(.tick, after: 100)
+        let output = harness.receive(2, 1, .heartbeatReply(round: 1))
+        #expect(output.sent(to: 2) == [.append(previous: at(3, in: 1), entries: [], commit: 3)])
+    }
+
     @Test("Known Raft bug: acknowledging a snapshot that is only in memory. It is acknowledged after installation")
     func snapshotIsAcknowledgedOnlyAfterInstallation() {
         var harness = RaftHarness(term: 3, commit: 1, log: log([1, 1]))

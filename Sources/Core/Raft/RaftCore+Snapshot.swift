@@ -30,8 +30,11 @@ extension RaftCore {
             // trigger another snapshot.
             peers[slot].snapshotSent = (min(position.index, log.last.index), now + settings.electionMilliseconds)
         } else {
+            // A delayed rejection can lower `match` below entries that the peer has. It would decline the snapshot for
+            // ever, so ask it first if it was sent all compacted entries.
+            let mayHaveEntries = peers[slot].sentCommit >= log.compacted.index
+            peers[slot].becomeProbe(next: mayHaveEntries ? log.compacted.index.next : peers[slot].match.next)
             // Do not retry until the peer responds, so that a dead peer does not keep the sender busy.
-            peers[slot].becomeProbe(next: peers[slot].match.next)
             peers[slot].isPaused = true
             peers[slot].lastProgress = now
         }
