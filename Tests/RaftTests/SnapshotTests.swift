@@ -199,7 +199,8 @@ struct SnapshotSenderTests {
         #expect(harness.step(.snapshotSent(3, .origin, succeeded: false)).needSnapshot.isEmpty)
         #expect(harness.step(.proposed([nil])).needSnapshot.isEmpty)
         harness.sleep()
-        #expect(harness.receive(3, 3, .heartbeatReply(round: 1)).needSnapshot == [3])
+        #expect(harness.receive(3, 3, .heartbeatReply(round: 1)).needSnapshot.isEmpty, "a probe comes first")
+        #expect(harness.receive(3, 3, .appendRejected(previous: 10, hint: at(5, in: 1))).needSnapshot == [3])
     }
 
     @Test("Another snapshot is needed if the log is compacted past the first one in the meantime")
