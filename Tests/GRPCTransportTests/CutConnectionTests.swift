@@ -21,7 +21,7 @@ private final class StreamingResponder: HTTPResponder {
 /// connection is freed.
 @Suite("An HTTP/2 connection that is cut after any byte")
 struct CutConnectionTests {
-    /// What holds back the responses.
+    /// The obstacle that holds back the responses.
     enum Obstacle: CaseIterable { case nothing, window, socket }
 
     private static var clientBytes: [UInt8] {
