@@ -29,8 +29,13 @@ struct EncryptionRunbookTests {
         try kubernetes.restartServer(adding: ["--encryption-provider-config=" + testDir("encryption.yaml")])
         try runbook.run("2.")
         for member in cluster.members {
-            let files = try Files.containing(secret, below: member.directory).joined(separator: " ")
-            #expect(["log.db", "tree.db", "history/"].allSatisfy { files.contains($0) }, "\(files)")
+            // So few writes are only in the log until a timer flushes them.
+            var files = ""
+            let isInEveryKindOfFile = try eventually(within: 60, pause: 0.5) {
+                files = try Files.containing(secret, below: member.directory).joined(separator: " ")
+                return ["log.db", "tree.db", "history/"].allSatisfy { files.contains($0) }
+            }
+            #expect(isInEveryKindOfFile, "\(files)")
         }
         try runbook.run("3.")
         for member in cluster.members { #expect(try Files.containing(secret, below: member.directory) == []) }
