@@ -89,6 +89,22 @@ struct EarlyCommitTests {
         #expect(harness.receive(2, 1, .readIndex(context: 7)).sent(to: 2) == [.readIndexReply(context: 7, index: 2)])
     }
 
+    /// One entry is written every 100 ms, and member 3 acknowledges each of them `lag` entries later.
+    @Test(arguments: [(lag: 2, isAnnounced: true), (lag: 15, isAnnounced: false)])
+    func leaderAnnouncesOnlyWhileNoFollowerLagsByAnElectionTimeout(lag: UInt64, isAnnounced: Bool) {
+        var harness = leader()
+        for step in 1...60 {
+            harness.now += 100
+            let receivers = write(&harness)
+            if step > 30 { #expect(receivers == (isAnnounced ? [2, 3] : [])) }
+            harness.acknowledge(by: [2])
+            let last = harness.core.last.index.value
+            if last > lag { harness.receive(3, 1, .appendAccepted(matched: Index(last - lag))) }
+        }
+        harness.acknowledge(by: [3])
+        #expect(write(&harness) == [2, 3])
+    }
+
     @Test func readIndexCoversTheAnnouncedEntries() {
         var harness = leader()
         #expect(write(&harness) == [2, 3])

@@ -35,8 +35,12 @@ struct PeerProgress: Sendable {
     /// The time when an append was last sent or `match` last advanced. A long silence after it indicates a lost
     /// message.
     var lastProgress: UInt64
-    /// The time when `match` last advanced, which shows that the peer's disk worked. Nil if it has not in this term.
-    var lastMatchAdvance: UInt64?
+    /// A recent time at which the leader had no entry that the peer still lacks. Only an acknowledgement of new entries
+    /// moves it, so it also shows that the peer's disk worked. Nil if there is none in this term.
+    private(set) var caughtUpTo: UInt64?
+    /// The end of the leader's log at an earlier time. Under load, a peer may never reach the present end, so its lag
+    /// is measured in rounds, as in thesis §4.2.1.
+    private var catchUpRound: (lastIndex: Index, start: UInt64)?
     /// The time when the last append was sent.
     var lastSent: UInt64 = 0
     /// The latest heartbeat round that the peer has acknowledged.
@@ -58,6 +62,16 @@ struct PeerProgress: Sendable {
         self.window = window
         self.lastActive = now
         self.lastProgress = now
+    }
+
+    /// Records an acknowledgement of new entries. `lastIndex` is the end of the leader's log.
+    mutating func advanceMatch(to index: Index, lastIndex: Index, now: UInt64) {
+        match = index
+        lastProgress = now
+        isHeld = false
+        if let catchUpRound, match < catchUpRound.lastIndex { return }
+        caughtUpTo = match == lastIndex ? now : catchUpRound?.start
+        catchUpRound = (lastIndex, now)
     }
 
     mutating func becomeProbe(next: Index) {

@@ -36,8 +36,9 @@ extension RaftCore {
             && peers.allSatisfy { earlyCommitPeers.contains($0.id) && (!$0.isVoter || keepsUp($0)) }
     }
 
+    /// Whether the peer could commit an announced entry soon. If the other follower died, reads would wait for that.
     private func keepsUp(_ peer: PeerProgress) -> Bool {
-        peer.state == .replicate && peer.lastMatchAdvance.map { now < $0 + settings.electionMilliseconds } ?? false
+        peer.state == .replicate && peer.caughtUpTo.map { now < $0 + settings.electionMilliseconds } ?? false
     }
 
     /// Whether the peer was a voter at the announcement of entries that are not committed yet. Any later change of the

@@ -101,10 +101,7 @@ extension RaftCore {
             let acknowledged = matched.value - peers[slot].match.value
             let capacity = settings.maxInflightEntries - peers[slot].window
             peers[slot].window += Int(min(acknowledged, UInt64(capacity)))
-            peers[slot].match = matched
-            peers[slot].lastMatchAdvance = now
-            peers[slot].lastProgress = now
-            peers[slot].isHeld = false
+            peers[slot].advanceMatch(to: matched, lastIndex: log.last.index, now: now)
         }
         switch peers[slot].state {
         // An acknowledgement below the probed index does not answer the probe. A window resent for each such
