@@ -108,6 +108,7 @@ struct RequestTests {
         client.send("GET /a HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\n\r\n")
         #expect(try client.receiveResponse().hasPrefix("HTTP/1.1 200"))
         #expect(try roundTrip("GET /a HTTP/1.1\r\nHost: x\r\nExpect: tea\r\n\r\n").hasPrefix("HTTP/1.1 417"))
+        #expect(try roundTrip("GET /a HTTP/1.1\r\nHost: x\r\nExpect:\r\n\r\n").hasPrefix("HTTP/1.1 200"))
     }
 
     @Test("A HEAD response has Content-Length but no body")
@@ -142,6 +143,14 @@ struct RequestTests {
     @Test("Bare line feeds and leading empty lines are accepted")
     func bareLineFeedsAndLeadingEmptyLinesAreAccepted() throws {
         #expect(try roundTrip("\r\n\r\nGET /a HTTP/1.1\nHost: x\n\n").hasSuffix("get /a none 0"))
+    }
+
+    @Test func rewrittenHeadCountsItsDroppedFieldsToo() throws {
+        func head(fields: Int) -> String {
+            "GET /a HTTP/1.0\n" + String(repeating: "Content-Length: 0\n", count: fields) + "\n"
+        }
+        #expect(try roundTrip(head(fields: 256)).contains(" 200 "))
+        #expect(try roundTrip(head(fields: 257)).contains(" 431 "))
     }
 
     @Test func bytesBeyondASCIIInTheTargetMeanTheirEscapes() throws {

@@ -268,6 +268,16 @@ struct EncryptionTests {
             ).text
             #expect(text.contains("etcdserver: user name is empty"), "\(field): \(text)")
         }
+        // A gRPC message that asks for the key `k`.
+        try Data([0, 0, 0, 0, 3, 0x0A, 1, 0x6B]).write(to: URL(fileURLWithPath: testDir("range")))
+        let call = [
+            "--http2", "-D", "-", "-H", "Content-Type: application/grpc", "--data-binary", "@" + testDir("range"),
+        ]
+        for (field, status) in [("Sec-Fetch-Site: none", 0), ("Sec-Fetch-Site: cross-site", 3), ("Origin: a", 3)] {
+            let text = try member.curl("/etcdserverpb.KV/Range", call + ["-H", field, "-o", "/dev/null"], as: "root")
+                .text
+            #expect(text.contains("grpc-status: \(status)"), "\(field): \(text)")
+        }
     }
 
     @Test(

@@ -84,6 +84,10 @@ struct MetricsTests {
         for path in ["/v2/keys", "/version", "/livezz", "/readyz/../version", "/v3/kv/range"] {
             #expect(try own.request("GET", path).status == 404, "\(path)")
         }
+        let longPath = "/metrics?" + String(repeating: "a", count: 16 << 10)
+        #expect(try own.request("GET", longPath).status == 431)
+        #expect(
+            try HTTPClient(port: cluster.members[0].port, timeoutSeconds: 20).request("GET", longPath).status == 200)
         let client = V3JSONClient(port: cluster.members[0].port)
         for number in 1...5 { _ = try client.put("/k\(number)", String(repeating: "x", count: 1_000_000)) }
         #expect(

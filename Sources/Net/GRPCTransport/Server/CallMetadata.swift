@@ -11,7 +11,7 @@ struct CallMetadata {
     private(set) var authorization: String?
     private(set) var clientAPIVersion: String?
     /// Whether a web page sent the request.
-    private(set) var hasOrigin = false
+    private(set) var isFromWebPage = false
     /// The size of these values and of the path.
     private(set) var keptBytes: Int
 
@@ -25,7 +25,8 @@ struct CallMetadata {
             case "hasleader": hasLeader = value
             case "authorization": authorization = authorization ?? value
             case "client-api-version": clientAPIVersion = clientAPIVersion ?? value
-            case "origin": hasOrigin = true
+            case "origin": isFromWebPage = true
+            case "sec-fetch-site": isFromWebPage = isFromWebPage || value != "none"
             default: continue
             }
             keptBytes += value.utf8.count

@@ -87,7 +87,7 @@ package final class GRPCCall: HTTP2StreamHandler {
 
     /// The common name of the verified client certificate; empty if there is none or none is required.
     /// Also empty for a call from a web page, which can make a browser present the user's certificate.
-    package var commonName: [UInt8] { metadata.hasOrigin ? [] : stream.connection.socket.commonName }
+    package var commonName: [UInt8] { metadata.isFromWebPage ? [] : stream.connection.socket.commonName }
 
     /// Responder state shared by all calls of the connection.
     package var responderState: AnyObject? {

@@ -156,7 +156,9 @@ final class RequestDecoder: ChannelInboundHandler {
     {
         var error = beginRequest(with: bytes, context)
         var method: String?
-        if parts.isEmpty, error == .malformed, let strict = StrictHead(bytes) {
+        if parts.isEmpty, error == .malformed,
+            let strict = try StrictHead(bytes, maxFields: limits.maxHeaderFieldCount)
+        {
             method = strict.method
             error = beginRequest(with: strict.bytes, context)
         }

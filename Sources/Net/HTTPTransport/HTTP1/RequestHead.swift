@@ -29,7 +29,7 @@ struct RequestHead {
                 guard value.equalsIgnoringCase("chunked") else { throw .unsupportedTransferCoding }
                 guard !isHTTP10 else { throw .malformed }
                 bodyLength = .unknown
-            } else if name.equalsIgnoringCase("expect") {
+            } else if name.equalsIgnoringCase("expect"), !value.isEmpty {
                 guard value.equalsIgnoringCase("100-continue") else { throw .unsupportedExpectation }
                 expectsContinue = !isHTTP10
             }
@@ -59,7 +59,9 @@ struct StrictHead {
     private(set) var bytes = ByteBuffer()
 
     /// Nil if the head does not begin with a method.
-    init?(_ head: ByteBuffer) {
+    ///
+    /// - Throws: `headTooLarge` before it has rewritten more fields than the decoder would accept.
+    init?(_ head: ByteBuffer, maxFields: Int) throws(HTTPRequestError) {
         var rest = head
         let space = UInt8(ascii: " ")
         guard let length = rest.readableBytesUInt8Span.firstIndex(space, from: 0),
@@ -69,7 +71,10 @@ struct StrictHead {
         self.method = method
         bytes.writeString("GET" + String(escapingNonASCII: requestLine.readableBytesView) + "\r\n")
         var lengthLine: [UInt8]?
+        var fieldCount = 0
         while let line = Self.readLine(from: &rest) {
+            if line.readableBytes > 0 { fieldCount += 1 }
+            guard fieldCount <= maxFields else { throw .headTooLarge }
             if line.readableBytesView.lazy.map(Token.lowercased).starts(with: "content-length:".utf8) {
                 let text = line.readableBytesView.map(Token.lowercased)
                 if exchange(&lengthLine, with: text) == text { continue }

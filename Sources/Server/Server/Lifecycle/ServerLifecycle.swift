@@ -239,6 +239,8 @@ final class ServerLifecycle: @unchecked Sendable {
         try bind(clients, to: httpURLs, limits(maxConnections: httpConnections, servesV3: true), responder: { $0 })
         var metricsLimits = limits(maxConnections: descriptors.metrics)
         metricsLimits.isMetricsPort = true
+        // A head is decoded in one piece on a loop of the client port, and this port may need no certificate.
+        metricsLimits.maxHeadBytes = min(metricsLimits.maxHeadBytes, 16 << 10)
         try bind(
             clients, to: configuration.listenMetricsURLs, metricsLimits,
             budget: MemoryBudget(maxBytes: configuration.memory.metricsBytes),
