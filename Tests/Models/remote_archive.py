@@ -294,6 +294,66 @@ def copy_waits_for_a_writing_original_and_a_person_chooses_between_them():
     original.expect_serving()
 
 
+def timeline_that_a_person_rejected_does_not_win_when_it_grows():
+    original = Cluster().found()
+    original.write()
+    (timeline,) = timelines()
+    copy = Cluster(prefix="copy")
+    copy.start()
+    copy.founder.wait_until_serving()
+    tool("choose", "--timeline", timeline)
+    copy.write()
+    copy.lose()
+    original.lose_and_start()
+    original.expect_waiting("etcliteutl choose")
+    # The end of this timeline is neither the latest state nor the chosen one.
+    original.lose()
+    tool("choose", "--timeline", timeline, "--to", "4")
+    assert "has 2 timelines" in tool("restore", "--dry-run", status=1)
+
+
+def cluster_that_was_only_cut_off_is_not_passed_over():
+    original = Cluster().found()
+    original.write()
+    original.founder.kill()
+    fail("ignore-times")
+    successor = Cluster(prefix="next")
+    successor.start()
+    successor.expect_waiting("have not reached")
+    successor.founder.kill()
+    # This removes the records that an attempt to upload has left, as if the store had been down for those too.
+    for path in FILES.glob("seen.*"):
+        if not path.name.split(".")[1].endswith("-0"):
+            path.unlink()
+    fail("")
+    original.start()
+    original.expect_keys()
+    original.write()
+    original.lose()
+    successor.start()
+    successor.founder.wait_until_serving()
+    expect_outlook(successor.founder, "no_latest_timeline")
+
+
+def old_copy_of_a_volume_uploads_nothing_and_says_why():
+    cluster = Cluster().found()
+    member = cluster.founder
+    member.stop()
+    shutil.copytree(member.dir, f"{SCRATCH}/copy")
+    cluster.start()
+    cluster.expect_serving()
+    for _ in range(10):
+        cluster.put()
+    cluster.wait_for_archive()
+    cluster.lose()
+    before = set(FILES.iterdir())
+    os.rename(f"{SCRATCH}/copy", member.dir)
+    cluster.start()
+    expect_log(member, "an old copy of the data directory")
+    expect_outlook(member, "unreachable")
+    assert set(FILES.iterdir()) == before
+
+
 def write_that_is_archived_during_the_restore_is_not_lost():
     cluster = Cluster().found()
     cluster.write()
@@ -382,8 +442,8 @@ def emptied_bucket_is_filled_again_and_lost_files_start_no_empty_cluster():
     cluster.expect_serving()
     cluster.lose()
     (FILES / "new-archive").touch()
-    latest = next(FILES.glob("seen.*")).name.split(".")[1]
-    for path in FILES.glob(latest + ".*"):
+    latest = next(FILES.glob("seen.*")).name.split(".")[1].split("-")[0]
+    for path in FILES.glob(latest + "-*"):
         path.unlink()
     assert "are missing" in tool("verify", status=1)
     for path in FILES.glob("*.zst"):
@@ -466,6 +526,9 @@ SCENARIOS = (
     copy_waits_for_a_writing_original_and_a_person_chooses_between_them,
     founding_that_is_given_up_leaves_no_copy_of_the_store,
     short_gap_is_accepted,
+    timeline_that_a_person_rejected_does_not_win_when_it_grows,
+    cluster_that_was_only_cut_off_is_not_passed_over,
+    old_copy_of_a_volume_uploads_nothing_and_says_why,
     wrong_password_starts_no_empty_cluster_and_is_not_logged,
     write_that_is_archived_during_the_restore_is_not_lost,
     corrupt_end_and_long_gap_wait_for_a_person,

@@ -44,6 +44,13 @@ import Testing
         #expect(verdict([log(a, 1, 90), base(b, 92)]) == .noLatestTimeline)
     }
 
+    @Test func recordsOfAFounderCountForItsTimeline() {
+        let founded = [log(a, 1, 90), "seen.\(b.cluster)-0.\(a).90"]
+        #expect(verdict(founded) == restores(a))
+        #expect(verdict(founded + [base(b, 92)]) == restores(b))
+        #expect(verdict(founded + [base(b, 92), log(a, 91, 91)]) == .noLatestTimeline)
+    }
+
     @Test func interruptedFirstUploadLeavesALatestTimeline() {
         let verdicts = (1...4).map { verdict(Array(twoTimelines.prefix($0))) }
         #expect(verdicts == [restores(a), restores(a), restores(b), restores(b)])
@@ -55,16 +62,16 @@ import Testing
     }
 
     @Test func choiceLapsesWhenItWouldDiscardUnseenWrites() {
-        let whole = twoTimelines + [RemoteListing(names: twoTimelines).choice(of: a, at: nil).name]
+        let whole = twoTimelines + RemoteListing(names: twoTimelines).choice(of: a, at: nil).map(\.name)
         #expect(verdict(whole + [log(a, 91, 95)]) == restores(a))
-        #expect(verdict(whole + [log(b, 93, 95)]) == restores(b))
-        let moment = whole + [RemoteListing(names: whole).choice(of: a, at: 70).name]
+        #expect(verdict(whole + [log(b, 93, 95)]) == .noLatestTimeline)
+        let moment = whole + RemoteListing(names: whole).choice(of: a, at: 70).map(\.name)
         #expect(verdict(moment) == restores(a, at: 70))
         #expect(verdict(moment + [log(a, 91, 95)]) == .noLatestTimeline)
     }
 
     @Test func simultaneousChoicesDecideNothing() {
-        let choices = [a, b].map { RemoteListing(names: twoTimelines).choice(of: $0, at: nil).name }
+        let choices = [a, b].flatMap { RemoteListing(names: twoTimelines).choice(of: $0, at: nil).map(\.name) }
         #expect(verdict(twoTimelines + choices) == .noLatestTimeline)
     }
 

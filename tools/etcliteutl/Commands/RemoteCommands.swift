@@ -33,7 +33,7 @@ struct ChooseCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "choose", abstract: "Choose the state that --initial-restore takes from a remote archive.",
         discussion: """
-            Adds a record to the archive, and deletes nothing. The choice lapses when another timeline grows or begins. \
+            Adds records to the archive, and deletes nothing. The choice lapses when another timeline grows or begins. \
             With --to it also lapses when the chosen one grows, so stop the members first.
             """
     ).withExamples("--archive-remote s3:backups/prod", "--archive-remote s3:backups/prod --to '1h ago'")
@@ -62,7 +62,9 @@ struct ChooseCommand: ParsableCommand {
             throw StorageError.rejected(
                 "\(archiveRemote) has lost the files of a timeline; to accept that, add --timeline \(plan.timeline)")
         }
-        try rclone.add(listing.choice(of: plan.timeline, at: until.to == nil ? nil : plan.target.index))
+        for record in listing.choice(of: plan.timeline, at: until.to == nil ? nil : plan.target.index) {
+            try rclone.add(record)
+        }
         let state = until.to == nil ? "at its end, which is now" : "at"
         Output.print("chose timeline \(plan.timeline) \(state) \(plan.target.label)")
         Output.print(

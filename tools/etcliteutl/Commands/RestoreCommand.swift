@@ -152,9 +152,10 @@ struct RestoreCommand: ParsableCommand {
         let source = ArchiveSource(remote: try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
         var timeline = timeline
         // For several members the latest timeline is no default, because it changes when the first of them starts.
-        // Nor is it for an earlier moment, at which another timeline may have been the cluster's.
+        // Nor is it for an earlier moment, at which another timeline may have been the cluster's, or after a person has
+        // chosen such a moment, because the end of that timeline has the writes that were to be discarded.
         if timeline == nil, until.to == nil, source.rclone != nil, member.otherMembers.isEmpty,
-            case .restore(let latest) = RemoteListing(names: try source.list(archive)).verdict
+            case .restore(let latest) = RemoteListing(names: try source.list(archive)).verdict, latest.index == nil
         {
             timeline = latest.timeline.description
         }

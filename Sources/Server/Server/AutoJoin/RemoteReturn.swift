@@ -3,6 +3,7 @@ import Logging
 import Primitives
 import Recovery
 import ReplicaRuntime
+import StateStore
 import StorageFiles
 
 /// The founder's part of an `--initial-restore` that names the cluster's own remote archive. Confined to the main
@@ -19,8 +20,8 @@ final class RemoteReturn {
     private var failure: (target: RemoteListing.Target, reason: String, until: ContinuousClock.Instant)?
     /// An attempt may download the whole store.
     private var backoff = Backoff(from: .seconds(5), to: .seconds(600))
-    /// The state that waits for `InitialRestore.install`.
-    private var restored: RemoteListing.Target?
+    /// The state that waits for `InitialRestore.install`, and the timeline that it will begin, which has no number yet.
+    private var restored: (target: RemoteListing.Target, successor: Timeline)?
 
     private var remote: String { rclone.remote }
     private var interval: Duration { .nanoseconds(configuration.history.archiveInterval) }
@@ -91,12 +92,11 @@ final class RemoteReturn {
         if let reason = watch(Set(sizes.keys.filter { RemoteRecord(name: $0) == nil }), listedAt: time) {
             return reason
         }
-        if restored == target { return nil }
+        if let restored, restored.target == target { return record(listing.unseen(by: restored.successor)) }
         if let failure, failure.target == target, .now < failure.until { return failure.reason }
         restored = nil
         do throws(StorageError) {
-            try restore(target, of: listing, sizes: sizes)
-            restored = target
+            restored = (target, try restore(target, of: listing, sizes: sizes))
             return "it checks that the members and the archive have not changed during the restore"
         } catch {
             let cause = error.commandMessage.split(separator: "\n").map { $0.drop { $0 == " " } }.joined(
@@ -107,6 +107,19 @@ final class RemoteReturn {
                 + RemoteListing.chooseCommand(remote, timeline: "\(target.timeline) --to INDEX")
             failure = (target, reason, .now + backoff.recordFailure())
             return reason
+        }
+    }
+
+    /// Records where the other timelines end. The first upload would be too late for that: a cluster that was only cut
+    /// off may upload further writes until then, which this one lacks.
+    ///
+    /// - Returns: The reason to wait, if that fails.
+    private func record(_ ends: [RemoteRecord]) -> String? {
+        do throws(StorageError) {
+            for end in ends { try rclone.add(end) }
+            return nil
+        } catch {
+            return "cannot write to \(remote): \(error); check the store and rclone's configuration"
         }
     }
 
@@ -129,8 +142,9 @@ final class RemoteReturn {
             + "other; otherwise give this one another --archive-remote and --initial-restore"
     }
 
+    /// Returns the timeline of the restored member.
     private func restore(_ target: RemoteListing.Target, of listing: RemoteListing, sizes: [String: Int])
-        throws(StorageError)
+        throws(StorageError) -> Timeline
     {
         let timeline = target.timeline
         guard let index = target.index ?? listing.restorableEnds[timeline] else {
@@ -160,5 +174,6 @@ final class RemoteReturn {
         for error in report.replay.skipped { log.warning("not used: \(error)") }
         let age = max(0, WallClock.systemTime - max(0, plan.target.time)) / HistorySettings.second
         log.notice("restored timeline \(timeline) of \(remote) at \(plan.target.label), which is \(age) s old")
+        return Timeline(cluster: report.identity.cluster, number: Timeline.unassigned)
     }
 }

@@ -46,6 +46,16 @@ struct Delivery: Sendable {
 
     private var archived: HistoryFile { item.file.compressed }
 
+    /// Whether the file of this timeline is a segment of this member, with entries that the member has never had.
+    private func isBehind(_ file: HistoryFile) -> Bool {
+        !file.isBase && file.member == item.file.member && file.end > lastIndex
+    }
+
+    /// The same for a name in a remote archive, which has the files of all timelines.
+    func isBehind(remoteName: String) -> Bool {
+        HistoryFile(name: remoteName).map { $0.prefix == timeline && isBehind($0) } ?? false
+    }
+
     /// Throws unless the archive directory is writable.
     ///
     /// - Parameter isNew: Whether it may be created. Once it has received files, its absence means that a volume is not
@@ -84,9 +94,7 @@ struct Delivery: Sendable {
             files = HistoryFile.all(named: try FileOperations.list(directory))
             guard hasExpected(files) else { return .filesMissing(directory: directory) }
             // Pruning may have left no overlapping file to compare with.
-            if !item.file.isBase,
-                let ahead = files.last(where: { !$0.isBase && $0.member == item.file.member && $0.end > lastIndex })
-            {
+            if !item.file.isBase, let ahead = files.last(where: isBehind(_:)) {
                 throw conflict(with: directory + "/" + ahead.name)
             }
             if let outcome = try outcome(before: files, in: directory) { return outcome }

@@ -350,7 +350,8 @@ final class Shipper {
                 running.append(Running(item: item, job: job))
             case .command:
                 guard isReady, running.isEmpty else { return }
-                let command = survey?.upload(of: item, present: present) ?? host.runCommand
+                let isReturning = isFounding && settings.returnsFromRemote
+                let command = survey?.upload(delivery, present: present, isReturning: isReturning) ?? host.runCommand
                 let job = ArchiverJob(.archive, on: host) {
                     [transfer] (cancellation) throws(StorageError) in
                     try delivery.run(command, staging: transfer, cancellation)

@@ -84,14 +84,25 @@ package struct RemoteListing: Sendable {
     package var verdict: Verdict {
         guard !ends.isEmpty else { return isUnused && records.contains(.newArchive) ? .startEmpty : .noData }
         var targets = chosenTargets
-        if targets.isEmpty { targets = timelines.filter { unseen(by: $0).isEmpty }.map { Target(timeline: $0) } }
+        if targets.isEmpty { targets = timelines.filter(isLatest).map { Target(timeline: $0) } }
         return targets.count == 1 ? .restore(targets[0]) : .noLatestTimeline
+    }
+
+    /// A timeline that another has seen was replaced by that one, or rejected by a person.
+    private func isLatest(_ timeline: Timeline) -> Bool {
+        unseen(by: timeline).isEmpty && !ends.keys.contains { end(of: timeline, seenBy: $0) != nil }
+    }
+
+    /// A founder writes its records before its timeline has a number. They count for each timeline of its cluster.
+    private func end(of other: Timeline, seenBy observer: Timeline) -> UInt64? {
+        let founder = Timeline(cluster: observer.cluster, number: Timeline.unassigned)
+        return [observer, founder].compactMap { seenEnds[$0]?[other] }.max()
     }
 
     /// The `seen` records that the timeline lacks for being the latest.
     package func unseen(by timeline: Timeline) -> [RemoteRecord] {
         ends.compactMap { other, end in
-            let isSeen = seenEnds[timeline]?[other].map { $0 >= end } ?? false
+            let isSeen = self.end(of: other, seenBy: timeline).map { $0 >= end } ?? false
             return other == timeline || isSeen ? nil : RemoteRecord.seen(by: timeline, other: other, end: end)
         }
     }
@@ -109,12 +120,14 @@ package struct RemoteListing: Sendable {
 
     // MARK: Choices
 
-    /// The record that makes this the state to restore, until the archive changes.
+    /// The records that make this the state to restore, until the archive changes. Those after the first keep the
+    /// rejected timelines from becoming the latest then.
     ///
     /// - Parameter index: Nil for the end of the timeline, however far that grows.
-    package func choice(of timeline: Timeline, at index: UInt64?) -> RemoteRecord {
+    package func choice(of timeline: Timeline, at index: UInt64?) -> [RemoteRecord] {
         let target = Target(timeline: timeline, index: index)
-        return .chosen(number: lastChoice + 1, timeline, index: index ?? 0, digest: digest(for: target))
+        return [.chosen(number: lastChoice + 1, timeline, index: index ?? 0, digest: digest(for: target))]
+            + unseen(by: timeline)
     }
 
     /// The last choice, unless it has lapsed. There are several if people chose at the same moment.

@@ -3,7 +3,7 @@ import StorageFiles
 /// An empty file in a remote archive, whose name is all that it says. See docs/architecture/remote-archive.md#records.
 package enum RemoteRecord: Hashable, Sendable {
     case newArchive
-    /// At the first upload of `by`, the other timeline ended at this index.
+    /// When `by` replaced the other timeline, or a person chose it, the other ended at this index.
     case seen(by: Timeline, other: Timeline, end: UInt64)
     /// The timeline has all its `seen` records, and data up to this v3 revision or v2 index.
     case timeline(Timeline, revision: UInt64)

@@ -29,16 +29,25 @@ struct RemoteSurvey {
 
     /// The upload of a file, with the records of its timeline if those may be missing.
     ///
-    /// - Parameter present: The member's timeline. An earlier one must not record that it has seen its successor.
-    func upload(of item: HistoryItem, present: Timeline) -> ArchiverHost.Command {
+    /// - Parameters:
+    ///   - present: The member's timeline. An earlier one must not record that it has seen its successor.
+    ///   - isReturning: Whether the founder has recorded the other timelines. It has not seen what they uploaded since.
+    func upload(_ delivery: Delivery, present: Timeline, isReturning: Bool) -> ArchiverHost.Command {
+        let item = delivery.item
         let mayLackRecords = item.timeline == present.number && recorded != present
         let revision = UInt64(clamping: KeySpace.allCases.map(item.range.end.revision(of:)).max() ?? 0)
         return { [remote] (path, name, cancellation) throws(StorageError) in
             let rclone = Rclone(remote, cancellation: cancellation)
             guard mayLackRecords else { return try rclone.upload(path, as: name) }
-            let listing = RemoteListing(names: try rclone.list().keys)
+            let names = try rclone.list().keys
+            if let ahead = names.filter({ delivery.isBehind(remoteName: $0) }).max() {
+                throw .rejected(
+                    "\(remote) has \(ahead), which is ahead of this member, as after an old copy of the data directory "
+                        + "was put back; unless the member is catching up, give the cluster another path in the bucket")
+            }
+            let listing = RemoteListing(names: names)
             guard listing.recordedRevisions[present] == nil else { return try rclone.upload(path, as: name) }
-            for record in listing.unseen(by: present) { try rclone.add(record) }
+            for record in listing.unseen(by: present) where !isReturning { try rclone.add(record) }
             try rclone.upload(path, as: name)
             try rclone.add(.timeline(present, revision: revision))
         }
