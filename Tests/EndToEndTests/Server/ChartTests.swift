@@ -139,7 +139,8 @@ struct ChartTests {
     }
 
     @Test(arguments: [
-        ("archive.remote=backups", "remote"), ("fullnameOverride=a.b", "fullnameOverride"),
+        ("archive.remote=backups", "remote"), ("archive.existingSecret=keys", "archive.remote"),
+        ("fullnameOverride=a.b", "fullnameOverride"),
         ("podAnnotations.etclite/force-new-cluster=t", "force-new-cluster"),
         ("image=", "--set image="), ("replicas=2", "replicas"), ("tls.existingsecret=mine", "existingsecret"),
     ])

@@ -1,5 +1,10 @@
 {{- $name := include "etclite.name" . }}
 
+{{- /* The release would look backed up, and have no archive. */}}
+{{- if and .Values.archive.existingSecret (not .Values.archive.remote) }}
+  {{- fail "archive.existingSecret has no effect without archive.remote; set both, or neither" }}
+{{- end }}
+
 {{- /* Under another name the members would get new claims, and start an empty cluster. */}}
 {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
   {{- if and (deepEqual .spec.selector.matchLabels (include "etclite.memberLabels" $ | fromYaml)) (ne .metadata.name $name) }}
