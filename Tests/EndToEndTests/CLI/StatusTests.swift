@@ -37,7 +37,9 @@ struct StatusTests {
         // The verdict is Unknown until the peers close their connections to it, and Degraded afterwards.
         victim.child?.send(SIGSTOP)
         try expect("", ": 2 of 3 members", "no answer within 2s", "\nhistory: ", at: port)
-        try expect("Unknown: no member has answered", at: victim.port, flags: ["--command-timeout", "1s"])
+        try expect(
+            "Unknown: no member has answered", "docs/runbooks/member-down.md", at: victim.port,
+            flags: ["--command-timeout", "1s"])
 
         victim.kill()
         try expect(

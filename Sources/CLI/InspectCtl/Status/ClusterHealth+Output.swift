@@ -55,7 +55,8 @@ extension ClusterHealth {
             sections.append([ColumnLayout.text([["MEMBER", "ROLE", "STATE", "RELEASE", "ENDPOINT"]] + rows)])
         }
         sections.append(problems.map { "Problem: \(safe($0.text))\n  See \($0.runbook)" })
-        sections.append(unseen.map { "Not seen: " + safe($0) })
+        let advice = readings.isEmpty ? ["  Try another endpoint, or see " + Problem.Alert.memberDown.runbook] : []
+        sections.append(unseen.map { "Not seen: " + safe($0) } + advice)
         sections.append(["Lost with all disks: " + loss, "Returns by itself: " + selfReturn.text])
         return sections.filter { !$0.isEmpty }.map { $0.joined(separator: "\n") }.joined(separator: "\n\n")
     }
