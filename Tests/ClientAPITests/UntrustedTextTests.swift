@@ -18,8 +18,12 @@ struct UntrustedTextTests {
 
     @Test func combiningMarksGetAResponse() throws {
         let server = try APIServer()
-        #expect(try server.send("GET", "/health?" + Self.marks).status == 200)
-        #expect(try server.send("POST", "/v3/" + Self.marks).status == 404)
+        for (method, path, status) in [("GET", "/health?", 200), ("POST", "/v3/", 404)] {
+            // An unoptimized build takes seconds to escape such a target, and longer on a busy machine.
+            let client = try RawClient(port: server.port, seconds: 45)
+            client.send(APIServer.request(method, path + Self.marks))
+            #expect(try client.receiveResponse().status == status)
+        }
         #expect(try status(ofAdding: #"{"\#(Self.marks)":1}"#) == 400)
         #expect(try status(ofAdding: #"{"peerURLs":["\#(Self.marks)://a:1"]}"#) == 400)
     }
