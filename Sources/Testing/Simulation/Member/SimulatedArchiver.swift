@@ -27,6 +27,8 @@ final class SimulatedArchiver {
     private var flushes = 0
     /// The files that an `etcliteutl prune` on this host has chosen, and has yet to remove.
     private var pruning: ArchivePruning?
+    /// What the archiver has found in the state database. It ends the process, as it does in the server.
+    private var corruption: StorageError?
 
     var mailbox: ArchiveMailbox { archiver.mailbox }
     private var world: World { loop.world }
@@ -115,6 +117,7 @@ final class SimulatedArchiver {
     private func step(skipping nanoseconds: Int64) throws(StorageError) {
         archiver.step(at: ArchiverTime(monotonic: loop.monotonic + nanoseconds, wall: loop.systemTime))
         try endIfPowerWasLost()
+        if let corruption { throw corruption }
     }
 
     /// Runs any of the pending work, and at times a step of an operator's pruning.
@@ -186,6 +189,7 @@ final class SimulatedArchiver {
     private func observe(_ event: ArchiverEvent) {
         let host = loop.host
         if let text = event.text { world.traceEvent("\(loop.id): \(text)") }
+        corruption = corruption ?? event.corruption
         switch event {
         case .segmentClosed(let file):
             world.count("segments closed")
@@ -221,6 +225,8 @@ extension World {
             guard let archiver = member.archiver else { return }
             disk.fail(member.loop.host.volume, .write, afterCalls: 0)
             step(member.process) { (_) throws(StorageError) in try archiver.drain() }
+            // Its last base snapshot may have been the first to read a flipped bit.
+            guard running(member.process) != nil else { continue }
             let history = member.loop.host.history
             let progress = archiver.writer.progress
             checks.check { () throws(Violation) in

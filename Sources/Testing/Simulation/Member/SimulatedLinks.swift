@@ -131,6 +131,7 @@ final class SimulatedLinks: PeerNetwork {
             return completion(.failed("unreadable"))
         }
         world.count("snapshots sent")
+        world.traceEvent("\(loop.id) sends \(member) a snapshot at index \(snapshot.position.index)")
         let transfer = SnapshotTransfer(
             from: loop.process, to: member, term: term, snapshot: snapshot, bytes: bytes, completion: completion)
         world.schedule(after: loop.random.within(world.settings.snapshotTime), .snapshotArrives(transfer))

@@ -188,6 +188,7 @@ extension World {
             }
         }
         if network.isBlocked(from: transfer.to, to: transfer.from.member) { outcome = .failed("no response") }
+        traceEvent("the snapshot for \(transfer.to) ends: \(outcome)")
         let report: MemberStep = { [outcome, completion = transfer.completion] _ in completion(outcome) }
         schedule(after: random.within(100...50_000), .step(transfer.from, report))
     }
