@@ -13,7 +13,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import NETWORK, SCRATCH, UTL, Client, Member, Rejected, b64, children, ports, until, utl
+from harness import CTL, NETWORK, SCRATCH, UTL, Client, Member, Rejected, b64, children, ports, until, utl
 
 RCLONE = shutil.which("rclone") or sys.exit("error: rclone is not installed")
 BUCKET, FAULT, CALLS = (Path(SCRATCH, name) for name in ("bucket", "fault", "calls"))
@@ -350,8 +350,80 @@ def old_copy_of_a_volume_uploads_nothing_and_says_why():
     os.rename(f"{SCRATCH}/copy", member.dir)
     cluster.start()
     expect_log(member, "an old copy of the data directory")
-    expect_outlook(member, "unreachable")
+    expect_outlook(member, "other_timeline")
     assert set(FILES.iterdir()) == before
+    # A new timeline ends the conflict, and leaves the earlier one as it is.
+    (earlier,) = timelines()
+    contents = {path: path.read_bytes() for path in FILES.glob(f"{earlier}.log-*")}
+    member.stop()
+    member.command.append("--force-new-cluster")
+    cluster.start()
+    cluster.revision = 0
+    cluster.expect_keys()
+    cluster.write()
+    expect_outlook(member, "none")
+    assert all(path.read_bytes() == data for path, data in contents.items())
+    tool("verify", "--timeline", earlier)
+
+
+def put_back_old_volumes(cluster, members):
+    """Archives ten writes, and puts back the volumes that these members had before them."""
+    for member in cluster.members:
+        member.stop()
+        shutil.copytree(member.dir, member.dir + "-copy")
+    cluster.start()
+    cluster.expect_serving()
+    for _ in range(10):
+        cluster.keys |= cluster.put()
+    cluster.wait_for_archive()
+    for member in cluster.members:
+        member.stop()
+    for member in members:
+        shutil.rmtree(member.dir)
+        os.rename(member.dir + "-copy", member.dir)
+
+
+def old_volumes_that_overtake_the_archive_do_not_spoil_it():
+    cluster = Cluster(3).found()
+    put_back_old_volumes(cluster, cluster.members)
+    archived, cluster.keys, cluster.revision = cluster.keys, {}, 0
+    fail(".")
+    cluster.start()
+    cluster.expect_serving()
+    for _ in range(30):
+        cluster.put()
+    # The restart hides from the new processes where the copies ended.
+    for member in cluster.members:
+        member.stop()
+    cluster.start()
+    fail("")
+    for member in cluster.members:
+        expect_log(member, "a different history for the same indexes")
+        expect_outlook(member, "other_timeline")
+    status = subprocess.run([CTL, "--endpoints", cluster.founder.url, "status", "--check"], capture_output=True, text=True)
+    assert status.returncode == 1 and "Returns by itself: no" in status.stdout, status.stdout
+    cluster.keys = archived
+    cluster.lose_and_start()
+    cluster.expect_keys()
+
+
+def one_old_volume_and_a_torn_upload_stop_no_upload():
+    cluster = Cluster(3).found()
+    put_back_old_volumes(cluster, [cluster.founder])
+    torn = max(segments(), key=lambda path: path.name.split("-")[3])
+    torn.write_bytes(torn.read_bytes()[:-9])
+    # With rclone's encryption, the download of such a file fails.
+    fail(f"^copyto {REMOTE}/{torn.name}")
+    cluster.start()
+    cluster.expect_keys()
+    cluster.write()
+    assert f"copyto {REMOTE}/" in CALLS.read_text(), "nothing was compared"
+    assert "different history" not in cluster.founder.log()
+    # The comparisons end when the member has passed the files that it found.
+    cluster.write()
+    CALLS.write_text("")
+    cluster.write()
+    assert not re.search(f"copyto {REMOTE}/.* {cluster.founder.dir}/", CALLS.read_text())
 
 
 def write_that_is_archived_during_the_restore_is_not_lost():
@@ -529,6 +601,8 @@ SCENARIOS = (
     timeline_that_a_person_rejected_does_not_win_when_it_grows,
     cluster_that_was_only_cut_off_is_not_passed_over,
     old_copy_of_a_volume_uploads_nothing_and_says_why,
+    old_volumes_that_overtake_the_archive_do_not_spoil_it,
+    one_old_volume_and_a_torn_upload_stop_no_upload,
     wrong_password_starts_no_empty_cluster_and_is_not_logged,
     write_that_is_archived_during_the_restore_is_not_lost,
     corrupt_end_and_long_gap_wait_for_a_person,

@@ -19,8 +19,8 @@ struct Delivery: Sendable {
         case postponed
     }
 
-    /// The newest part of a timeline's directory. Each delivery passes it to the next, so that only the first one lists
-    /// the directory.
+    /// The newest part of a timeline in the archive. Each delivery passes it to the next, so that only the first one, and
+    /// the one after a failure, list the archive.
     struct Tail: Sendable {
         let timeline: Timeline
         /// The known files that reach the last archived entry, or go beyond it.
@@ -47,13 +47,13 @@ struct Delivery: Sendable {
     private var archived: HistoryFile { item.file.compressed }
 
     /// Whether the file of this timeline is a segment of this member, with entries that the member has never had.
-    private func isBehind(_ file: HistoryFile) -> Bool {
+    func isBehind(_ file: HistoryFile) -> Bool {
         !file.isBase && file.member == item.file.member && file.end > lastIndex
     }
 
-    /// The same for a name in a remote archive, which has the files of all timelines.
-    func isBehind(remoteName: String) -> Bool {
-        HistoryFile(name: remoteName).map { $0.prefix == timeline && isBehind($0) } ?? false
+    /// Whether the file of this timeline is a closed segment with some of this file's entries.
+    private func overlaps(_ file: HistoryFile) -> Bool {
+        !file.isBase && !file.isOpen && file.start < item.end && file.end > item.start
     }
 
     /// Throws unless the archive directory is writable.
@@ -140,7 +140,7 @@ struct Delivery: Sendable {
         let partial = partialPath(in: directory)
         defer { try? FileOperations.remove(partial) }
         let segment = try openSource(cancellation)
-        for file in files where !file.isBase && !file.isOpen && file.start < item.end && file.end > item.start {
+        for file in files where overlaps(file) {
             if segment != nil, file != archived { _ = try compare(segment, with: file, in: directory, cancellation) }
         }
         if FileOperations.exists(target) {
@@ -160,6 +160,34 @@ struct Delivery: Sendable {
         Failpoint.hit("archive.before-rename")
         try FileOperations.rename(compressed, to: target)
         Failpoint.hit("archive.after-rename")
+    }
+
+    /// A segment of a remote archive that has another history for the entries of this one, if there is any.
+    ///
+    /// - Parameters:
+    ///   - files: The archive's files of the timeline, ordered by `start`.
+    ///   - staging: The directory for a download.
+    func contradiction(
+        among files: [HistoryFile], in rclone: Rclone, staging: String, _ cancellation: CancellationToken
+    ) throws(StorageError) -> HistoryFile? {
+        let overlapping = files.filter(overlaps(_:))
+        guard !overlapping.isEmpty, let segment = try openSource(cancellation) else { return nil }
+        try FileOperations.makeDurableDirectory(staging, withParents: false)
+        // Two logs that have an entry in common agree up to it, so the last file of each member speaks for the others.
+        // An interrupted upload may have truncated it, and rclone's encryption cannot even download such a file.
+        // Then the one before it takes its place.
+        for ofMember in Dictionary(grouping: overlapping, by: \.member).values {
+            for file in ofMember.suffix(2).reversed() {
+                let copy = staging + "/" + file.name
+                defer { for path in [copy, partialPath(in: staging)] { try? FileOperations.remove(path) } }
+                guard (try? rclone.download(file.name, bytes: item.bytes, to: copy)) != nil,
+                    let isSame = try isSameHistory(segment, as: file, in: staging, cancellation)
+                else { continue }
+                guard isSame else { return file }
+                break
+            }
+        }
+        return nil
     }
 
     /// One name for each kind of file, so that crashes cannot leave many.
@@ -222,26 +250,33 @@ struct Delivery: Sendable {
     )
         throws(StorageError) -> Bool
     {
+        guard let isSame = try isSameHistory(segment, as: file, in: directory, cancellation) else { return false }
+        guard isSame else { throw conflict(with: directory + "/" + file.name) }
+        return true
+    }
+
+    /// Returns nil if the archived file is not intact.
+    private func isSameHistory(
+        _ segment: Segment?, as file: HistoryFile, in directory: String, _ cancellation: CancellationToken
+    )
+        throws(StorageError) -> Bool?
+    {
         let path = directory + "/" + file.name
-        let isSame: Bool
         do throws(StorageError) {
-            // On the archive's volume, so that a hostile file cannot fill the member's.
+            // Beside the file, so that a hostile one in an archive directory cannot fill the member's volume.
             let plain = file.isCompressed ? partialPath(in: directory) : path
             if file.isCompressed {
                 try FileOperations.remove(plain)
                 try Zstd.decompress(path, to: plain, cancellation)
             }
             if let segment {
-                guard let other = try openVerified(file, at: plain, cancellation) else { return false }
-                isSame = try agrees(segment, with: other)
-            } else {
-                _ = try BackupFile.verify(plain, cancellation)
-                let state = try BackupFile.readMetadata(plain).1
-                isSame =
-                    if item.file.isCompressed { StateMark(state).position == item.range.end } else {
-                        try state == BackupFile.readMetadata(item.path).1
-                    }
+                guard let other = try openVerified(file, at: plain, cancellation) else { return nil }
+                return try agrees(segment, with: other)
             }
+            _ = try BackupFile.verify(plain, cancellation)
+            let state = try BackupFile.readMetadata(plain).1
+            if item.file.isCompressed { return StateMark(state).position == item.range.end }
+            return try state == BackupFile.readMetadata(item.path).1
         } catch {
             if case .corrupted(item.path, _, _) = error { throw error }
             // A file that cannot be read just now may still contradict this one. That of another member may never be
@@ -249,10 +284,8 @@ struct Delivery: Sendable {
             guard error.isCorruption || file.member != item.file.member || FileOperations.isAbsent(path) else {
                 throw error
             }
-            return false
+            return nil
         }
-        guard isSame else { throw conflict(with: path) }
-        return true
     }
 
     /// Another member's file need only have the same entry. If that member had a wrong state, the archive needs this

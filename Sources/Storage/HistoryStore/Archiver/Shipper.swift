@@ -34,6 +34,8 @@ final class Shipper {
     private var forgetting: Forgetting?
     private var hasReportedWithholding = false
     private var isPostponed = false
+    /// Whether the last failure was that the destination has another history.
+    private var isContradicted = false
     private var tail: Delivery.Tail?
     private var logEndAtStart: UInt64 = 0
     private var caughtUpIndex: UInt64 = 0
@@ -138,7 +140,10 @@ final class Shipper {
     var hasPeers: Bool { !peers.isEmpty }
     var isFailing: Bool { backoff.isFailing }
     var isRunning: Bool { !running.isEmpty }
-    var returnOutlook: ReturnOutlook? { survey != nil && isFailing ? .unreachable : survey?.outlook }
+    var returnOutlook: ReturnOutlook? {
+        guard survey != nil, isFailing else { return survey?.outlook }
+        return isContradicted ? .otherTimeline : .unreachable
+    }
 
     /// No segment precedes the base snapshot of a founding, so that its timeline can be restored as soon as it exists.
     var awaitsFirstBase: Bool { isFounding && survey != nil && progress.base == 0 }
@@ -233,6 +238,9 @@ final class Shipper {
                 notBefore = time.monotonic + HistorySettings.second
             case .failure where delivery.job.cancellation.isCancelled: break
             case .failure(let error):
+                // The operator may repair the failure by moving files of the archive.
+                tail = nil
+                isContradicted = if case .rejected = error { true } else { false }
                 status.failures += 1
                 let seconds = backoff.recordFailure().components.seconds
                 notBefore = time.monotonic + seconds * HistorySettings.second
@@ -351,10 +359,12 @@ final class Shipper {
             case .command:
                 guard isReady, running.isEmpty else { return }
                 let isReturning = isFounding && settings.returnsFromRemote
-                let command = survey?.upload(delivery, present: present, isReturning: isReturning) ?? host.runCommand
+                let upload = survey?.upload(
+                    delivery, tail: tail, present: present, isReturning: isReturning, staging: transfer)
                 let job = ArchiverJob(.archive, on: host) {
-                    [transfer] (cancellation) throws(StorageError) in
-                    try delivery.run(command, staging: transfer, cancellation)
+                    [transfer, command = host.runCommand] (cancellation) throws(StorageError) in
+                    if let upload { return try upload(cancellation) }
+                    return try delivery.run(command, staging: transfer, cancellation)
                 }
                 running.append(Running(item: item, job: job))
             }

@@ -75,13 +75,18 @@ package struct Rclone: Sendable {
     /// Makes the files of a listing readable.
     package func files(_ sizes: [String: Int]) -> ArchiveSource.Remote {
         var files = ArchiveSource.Remote(names: Array(sizes.keys)) { (name, target) throws(StorageError) in
-            try run(["copyto", path(of: name), ChildProgram.absolute(target)], bytes: sizes[name] ?? 0)
-            // In a bucket, a missing file is an empty directory, which rclone copies without an error.
-            guard FileOperations.kind(target) == .file else { throw .failed("it is no longer there") }
+            try download(name, bytes: sizes[name] ?? 0, to: target)
         }
         files.rclone = self
         files.sizes = sizes
         return files
+    }
+
+    /// Fetches one file. `bytes` is its expected size, which sets the time limit.
+    func download(_ name: String, bytes: Int, to target: String) throws(StorageError) {
+        try run(["copyto", path(of: name), ChildProgram.absolute(target)], bytes: bytes)
+        // In a bucket, a missing file is an empty directory, which rclone copies without an error.
+        guard FileOperations.kind(target) == .file else { throw .failed("it is no longer there") }
     }
 
     /// Fetches many files at once into a new directory. Each is written in order, so one of full size is complete.

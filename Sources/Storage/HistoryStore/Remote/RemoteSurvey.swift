@@ -30,26 +30,52 @@ struct RemoteSurvey {
     /// The upload of a file, with the records of its timeline if those may be missing.
     ///
     /// - Parameters:
+    ///   - tail: The result of the previous upload. Its files are those that this process has yet to compare with.
     ///   - present: The member's timeline. An earlier one must not record that it has seen its successor.
     ///   - isReturning: Whether the founder has recorded the other timelines. It has not seen what they uploaded since.
-    func upload(_ delivery: Delivery, present: Timeline, isReturning: Bool) -> ArchiverHost.Command {
+    ///   - staging: The directory for temporary files.
+    /// - Returns: The work, which throws `rejected` if the archive has another history in the present timeline.
+    func upload(_ delivery: Delivery, tail: Delivery.Tail?, present: Timeline, isReturning: Bool, staging: String)
+        -> @Sendable (CancellationToken) throws(StorageError) -> Delivery.Outcome
+    {
         let item = delivery.item
-        let mayLackRecords = item.timeline == present.number && recorded != present
+        let timeline = delivery.timeline
+        let mayLackRecords = timeline == present && recorded != present
         let revision = UInt64(clamping: KeySpace.allCases.map(item.range.end.revision(of:)).max() ?? 0)
-        return { [remote] (path, name, cancellation) throws(StorageError) in
+        return { [remote] (cancellation) throws(StorageError) in
             let rclone = Rclone(remote, cancellation: cancellation)
-            guard mayLackRecords else { return try rclone.upload(path, as: name) }
-            let names = try rclone.list().keys
-            if let ahead = names.filter({ delivery.isBehind(remoteName: $0) }).max() {
-                throw .rejected(
-                    "\(remote) has \(ahead), which is ahead of this member, as after an old copy of the data directory "
-                        + "was put back; unless the member is catching up, give the cluster another path in the bucket")
+            var files = tail?.files ?? []
+            // Set if the timeline has no `timeline` record.
+            var unrecorded: RemoteListing?
+            if mayLackRecords || tail?.timeline != timeline {
+                let names = Array(try rclone.list().keys)
+                files = HistoryFile.all(named: names, prefix: timeline)
+                // Pruning may have left no overlapping file to compare with.
+                if timeline == present, let ahead = files.last(where: delivery.isBehind(_:)) {
+                    throw .rejected(
+                        "\(remote) has \(ahead.name), which is ahead of this member, as after an old copy of the data "
+                            + "directory was put back; unless the member is catching up, give the cluster another path "
+                            + "in the bucket")
+                }
+                let listing = RemoteListing(names: names)
+                if mayLackRecords, listing.recordedRevisions[present] == nil { unrecorded = listing }
             }
-            let listing = RemoteListing(names: names)
-            guard listing.recordedRevisions[present] == nil else { return try rclone.upload(path, as: name) }
-            for record in listing.unseen(by: present) where !isReturning { try rclone.add(record) }
-            try rclone.upload(path, as: name)
-            try rclone.add(.timeline(present, revision: revision))
+            let rest = Delivery.Tail(timeline: timeline, files: files.filter { $0.end > item.end }, separate: [])
+            if let file = try delivery.contradiction(among: files, in: rclone, staging: staging, cancellation) {
+                // After `--force-new-cluster`, the segment must not hold up the new timeline, which has its effects.
+                guard timeline == present else { return .archived(substitutes: [], tail: rest) }
+                throw .rejected(
+                    "\(remote) has \(file.name) with a different history for the same indexes, as after an old copy of "
+                        + "the data directory was put back; give the cluster another path in the bucket")
+            }
+            let command: ArchiverHost.Command = { [unrecorded] (path, name, _) throws(StorageError) in
+                guard let unrecorded else { return try rclone.upload(path, as: name) }
+                for record in unrecorded.unseen(by: present) where !isReturning { try rclone.add(record) }
+                try rclone.upload(path, as: name)
+                try rclone.add(.timeline(present, revision: revision))
+            }
+            _ = try delivery.run(command, staging: staging, cancellation)
+            return .archived(substitutes: [], tail: rest)
         }
     }
 
