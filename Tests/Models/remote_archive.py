@@ -68,6 +68,13 @@ def metrics(member):
     return dict(line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
 
 
+def status(member):
+    """Returns the output of `status --check`, which must fail."""
+    done = subprocess.run([CTL, "--endpoints", member.url, "status", "--check"], capture_output=True, text=True)
+    assert done.returncode == 1, done.stdout
+    return done.stdout
+
+
 def expect_log(member, text):
     assert until(lambda: text in member.log_since_start(), 90, 0.1), f"no {text!r} in:\n{member.log()[-3000:]}"
 
@@ -400,8 +407,7 @@ def old_volumes_that_overtake_the_archive_do_not_spoil_it():
     for member in cluster.members:
         expect_log(member, "a different history for the same indexes")
         expect_outlook(member, "other_timeline")
-    status = subprocess.run([CTL, "--endpoints", cluster.founder.url, "status", "--check"], capture_output=True, text=True)
-    assert status.returncode == 1 and "Returns by itself: no" in status.stdout, status.stdout
+    assert "Returns by itself: no, it would return with another" in status(cluster.founder)
     cluster.keys = archived
     cluster.lose_and_start()
     cluster.expect_keys()
@@ -452,6 +458,8 @@ def corrupt_end_and_long_gap_wait_for_a_person():
     last.write_bytes(intact[:-9])
     cluster.start()
     cluster.expect_waiting("is corrupt")
+    text = status(cluster.founder)
+    assert text.startswith("Unknown: no member serves yet") and "cluster-waits-for-its-archive.md" in text, text
     cluster.lose()
     last.write_bytes(intact)
     segments()[count].unlink()

@@ -10,7 +10,9 @@ package enum ReadOnlyOpen {
     /// - Throws: `failed` if the directory is missing or unreadable; `rejected` if it is not an etclite data directory.
     package static func directory(_ path: String) throws(StorageError) -> DataDirectory {
         guard FileOperations.exists(path) else { throw .failed("\(path): \(FileOperations.errorText(errno))") }
-        guard FileOperations.isDirectory(path) else { throw .failed("\(path) is not a directory") }
+        guard FileOperations.isDirectory(path) else {
+            throw .failed("\(path) is not a directory; name a data directory, or restore a backup into one first")
+        }
         let directory = DataDirectory(path: path)
         for checkedPath in [path, directory.member] where FileOperations.exists(checkedPath) {
             guard access(checkedPath, R_OK | X_OK) == 0 else {
@@ -29,7 +31,9 @@ package enum ReadOnlyOpen {
                     "\(path) is an archive, not a data directory; use etcliteutl verify, or restore --archive")
             }
             try directory.requireNoRemains()
-            let hint = directory.holdsEtcdFiles ? ": it belongs to etcd" : ": it has no member/log.db"
+            let hint =
+                directory.holdsEtcdFiles
+                ? ": it belongs to etcd" : ": it has no member/log.db; name the server's --data-dir"
             throw .rejected("\(path) is not an etclite data directory\(hint)")
         }
         for file in [directory.log, directory.stateDatabase] where FileOperations.exists(file) {

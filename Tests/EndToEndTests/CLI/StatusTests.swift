@@ -62,7 +62,9 @@ struct StatusTests {
             try #require(try ctl(port, ["--command-timeout", "60s"] + line.components(separatedBy: " ")).succeeded)
         }
         try expect("Healthy: 2 of 2 members; can lose 0\n", at: port, flags: ["--user", "alice:a"])
-        try expect("Unknown: 1 of 2", "Not seen: the list of members", "--user", at: port)
+        try expect(
+            "Unknown: 1 of 2 members; 1 member not seen", "Not seen: the list of members", "add a valid --user",
+            at: port)
         try expect("Unknown: 1 of 2", "authentication failed", at: port, flags: ["--user", "alice:wrong"])
         #expect(try ctl(port, ["status", "--user", "alice:wrong"]).termination == .exit(2))
         try cluster["b"].kill()

@@ -8,13 +8,18 @@ extension ClusterHealth {
         func counted(_ count: Int, _ noun: String) -> String { "\(count) \(noun)\(count == 1 ? "" : "s")" }
         let learners = members.count(where: \.isLearner)
         let total = counted(members.count, "member") + (learners > 0 ? ", with \(counted(learners, "learner"))" : "")
-        var parts = [members.isEmpty ? "no member has answered" : "\(serving.count) of \(total)"]
+        let none = hasStartingMember ? "no member serves yet" : "no member has answered"
+        var parts = [members.isEmpty ? none : "\(serving.count) of \(total)"]
         if let spareVoters { parts.append("can lose \(spareVoters)") }
         if verdict == .unavailable, readings.allSatisfy({ $0.fault != nil }) {
             parts.append("no quorum seen")
         }
         if !problems.isEmpty { parts.append(counted(problems.count, "problem")) }
-        if !unseen.isEmpty, !members.isEmpty { parts.append("not everything could be seen") }
+        let unseenMembers = members.count { $0.state == .unseen }
+        if !unseen.isEmpty, !members.isEmpty {
+            parts.append(
+                unseenMembers > 0 ? counted(unseenMembers, "member") + " not seen" : "not everything could be seen")
+        }
         let word = verdict.rawValue
         return word.prefix(1).uppercased() + word.dropFirst() + ": " + parts.joined(separator: "; ")
     }
@@ -55,8 +60,13 @@ extension ClusterHealth {
             sections.append([ColumnLayout.text([["MEMBER", "ROLE", "STATE", "RELEASE", "ENDPOINT"]] + rows)])
         }
         sections.append(problems.map { "Problem: \(safe($0.text))\n  See \($0.runbook)" })
-        let advice = readings.isEmpty ? ["  Try another endpoint, or see " + Problem.Alert.memberDown.runbook] : []
-        sections.append(unseen.map { "Not seen: " + safe($0) } + advice)
+        sections.append(unseen.map { "Not seen: " + safe($0) })
+        if readings.isEmpty {
+            sections.append(["Try another endpoint, or see " + Problem.Alert.memberDown.runbook])
+        }
+        if readings.isEmpty, hasStartingMember {
+            sections.append(["If the member waits for a remote archive, see " + Problem.Alert.returnBlocked.runbook])
+        }
         sections.append(["Lost with all disks: " + loss, "Returns by itself: " + selfReturn.text])
         return sections.filter { !$0.isEmpty }.map { $0.joined(separator: "\n") }.joined(separator: "\n\n")
     }

@@ -38,12 +38,15 @@ struct ClusterHealth {
     private(set) var problems: [Problem] = []
     /// The things that could not be examined, each with the reason.
     var unseen: [String] = []
+    /// Whether a member has answered that it has no state yet.
+    private(set) var hasStartingMember = false
 
     init(members listed: [Etcdserverpb_Member], answers: [ClusterSurvey.Answer]) {
         let ids = Set(listed.map(\.id))
         // Two clusters can have a member ID in common, because an ID follows from a peer URL and a token.
         let own = answers.filter { $0.reading.map { $0.knownMembers == ids && ids.contains($0.id) } ?? false }
         members = listed.map { Self.member($0, in: own) }
+        hasStartingMember = answers.contains(where: \.isStarting)
         for answer in answers { examine(answer, ids: ids) }
         for member in members {
             if let reading = member.reading {
@@ -111,8 +114,12 @@ struct ClusterHealth {
         guard member.state == .unseen else {
             return add(Problem(.memberDown, "\(member.name) is down or cut off (\(reason))"))
         }
-        let cause = reasons.isEmpty ? "" : ", which has just frozen or cannot be reached from here"
-        unseen.append("\(member.name) (\(reason))\(cause); try again, with its address in --endpoints")
+        let advice =
+            reasons.isEmpty
+            ? "; add a valid --user if the cluster has users, or give its address in --endpoints"
+            : ", which has just frozen or cannot be reached from here; try again, or give another address of it in "
+                + "--endpoints"
+        unseen.append("\(member.name) (\(reason))\(advice)")
     }
 
     private mutating func examine(_ member: Member, _ reading: MemberReading) {
@@ -125,6 +132,8 @@ struct ClusterHealth {
             )
         } else if reading.metrics["etcd_server_has_leader"] == 0 {
             add(Problem(.noLeader, "\(name) has no leader"))
+        } else if reading.fault == "NOT READY, STARTING" {
+            add(Problem(.memberDown, "\(name) is still starting, and its log says what it waits for"))
         } else if let fault = reading.fault {
             // Only here do the indexes of two members mean a lag: under load, they differ between any two readings.
             let behind = ((readings.map(\.committed).max() ?? 0) - reading.applied).whole

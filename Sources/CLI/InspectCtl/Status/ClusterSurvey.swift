@@ -37,6 +37,8 @@ struct ClusterSurvey: Sendable {
         var reading: MemberReading?
         /// The reason why there is no reading.
         var failure = ""
+        /// Whether that reason is that the member has not opened its files.
+        var isStarting = false
     }
 
     private struct Health: Decodable {
@@ -116,6 +118,7 @@ struct ClusterSurvey: Sendable {
                     "it has no metrics of an etclite member (HTTP \(page.status)); "
                     + "for etcd, run: etclitectl endpoint health --cluster"
             } else if reading.id == 0 || reading.knownMembers.isEmpty {
+                answer.isStarting = true
                 answer.failure = "it is starting or healing, and its log says what it waits for"
             } else {
                 answer.reading = reading

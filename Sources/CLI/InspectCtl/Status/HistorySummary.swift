@@ -19,7 +19,7 @@ struct HistorySummary: Sendable {
     {
         let deadline = ContinuousClock.now + round * 2
         let usesToken = invocation.keySpace == .v3
-        let advice = "within \(GoFormat.duration(round * 2)); if the cluster is only slow, raise --command-timeout"
+        let advice = "within \(GoFormat.duration(round * 2)); follow the advice above, or raise --command-timeout"
         let noLogin = CommandError(v3: "no login was possible \(advice)", status: CommandError.badConnection)
         let v3 = try await run(until: deadline, orThrow: noLogin) {
             try await client.authenticated(as: usesToken ? user : nil)

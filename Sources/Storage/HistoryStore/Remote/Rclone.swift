@@ -48,6 +48,8 @@ package struct Rclone: Sendable {
 
     /// The sizes by name. An empty result proves nothing: a wrong path or a wrong password of `crypt` gives one too.
     package func list() throws(StorageError) -> [String: Int] {
+        // Outside the block, whose advice would be wrong for this error.
+        try Self.locate()
         var sizes: [String: Int] = [:]
         do throws(StorageError) {
             let output = try run(["lsf", "--format=sp", "--separator=;", remote], mayBeAbsent: true)
