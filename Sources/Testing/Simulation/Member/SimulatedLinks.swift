@@ -131,6 +131,7 @@ final class SimulatedLinks: PeerNetwork {
             return completion(.failed("unreadable"))
         }
         world.count("snapshots sent")
+        world.hosts[world.hostIndex(of: member)].hasNeededSnapshot = true
         world.traceEvent("\(loop.id) sends \(member) a snapshot at index \(snapshot.position.index)")
         let transfer = SnapshotTransfer(
             from: loop.process, to: member, term: term, snapshot: snapshot, bytes: bytes, completion: completion)

@@ -180,6 +180,9 @@ final class SimulatedMember {
         case .diskHangs, .lagging, .unheard:
             world.count("members found sick")
             world.traceEvent("\(id) is sick: \(event)")
+            // If the leader keeps almost no entries, a reordered append is enough to need a snapshot. That takes
+            // seconds, so the lag is real.
+            if case .lagging = event, loop.host.hasNeededSnapshot { return }
             if world.faults.total == 0, !world.isCalm, world.settings.guaranteesProgress,
                 world.settings.plantedBug == nil
             {

@@ -203,6 +203,8 @@ final class SimulatedHost {
     var isStarting = false
     /// Whether its disk may be corrupt, which may make a start fail.
     var isSuspect = false
+    /// Whether a leader has ever found it behind the start of its log.
+    var hasNeededSnapshot = false
     /// Stands in for the divergence marker file.
     var isDiverged = false
     /// Present from a lost page write until the state is sound again.
