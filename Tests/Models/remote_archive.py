@@ -396,7 +396,7 @@ def old_volumes_that_overtake_the_archive_do_not_spoil_it():
     archived, cluster.keys, cluster.revision = cluster.keys, {}, 0
     fail(".")
     cluster.start()
-    cluster.expect_serving()
+    cluster.expect_keys()
     for _ in range(30):
         cluster.put()
     # The restart hides from the new processes where the copies ended.
