@@ -459,7 +459,7 @@ def corrupt_end_and_long_gap_wait_for_a_person():
     cluster.start()
     cluster.expect_waiting("is corrupt")
     text = status(cluster.founder)
-    assert text.startswith("Unknown: no member serves yet") and "cluster-waits-for-its-archive.md" in text, text
+    assert text.startswith("Unknown: no member serves yet") and "docs/runbooks/cluster-waits-for-its-archive.md" in text, text
     cluster.lose()
     last.write_bytes(intact)
     segments()[count].unlink()

@@ -99,7 +99,7 @@ struct StatusTests {
         try hidden.stop()
         hidden.flags += ["--advertise-client-urls", "http://127.0.0.1:\(try Ports.free())"]
         try hidden.start()
-        try expect("Unknown: 1 of 2 members; not everything", "Not seen: b (", at: cluster.ports[0])
+        try expect("Unknown: 1 of 2 members; 1 member not seen", "Not seen: b (", at: cluster.ports[0])
         try expect("Healthy: 2 of 2", at: cluster.ports[0], flags: ["--endpoints", endpoints[1]])
     }
 

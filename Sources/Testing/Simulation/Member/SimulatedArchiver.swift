@@ -27,7 +27,7 @@ final class SimulatedArchiver {
     private var flushes = 0
     /// The files that an `etcliteutl prune` on this host has chosen, and has yet to remove.
     private var pruning: ArchivePruning?
-    /// What the archiver has found in the state database. It ends the process, as it does in the server.
+    /// An error that the archiver has met in the state database. It ends the process, as it does in the server.
     private var corruption: StorageError?
 
     var mailbox: ArchiveMailbox { archiver.mailbox }
