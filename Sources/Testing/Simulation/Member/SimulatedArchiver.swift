@@ -71,7 +71,9 @@ final class SimulatedArchiver {
         guard loop.host.history.gapEnds.insert(index).inserted else { return }
         world.count("flushes not recorded")
         let wasFull = loop.host.history.wasFull && error.writeStall == .diskFull
-        if !wasFull, !world.disk.hasUnreportedFault(loop.host.volume) {
+        // Recording reads the previous values, and so may be the first to meet a flipped bit.
+        let isFlipped = loop.host.isSuspect && error.isCorruption
+        if !wasFull, !isFlipped, !world.disk.hasUnreportedFault(loop.host.volume) {
             world.checks.report("no history gap", "\(loop.id): \(error)")
         }
     }
