@@ -75,6 +75,12 @@ def status(member):
     return done.stdout
 
 
+def set_clock_back(member, days):
+    """Takes effect at the member's next start."""
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", f"{SCRATCH}/clock.so", Path(__file__).with_name("clock.c")], check=True)
+    member.environment |= {"LD_PRELOAD": f"{SCRATCH}/clock.so", "DAYS_BACK": str(days)}
+
+
 def expect_log(member, text):
     assert until(lambda: text in member.log_since_start(), 90, 0.1), f"no {text!r} in:\n{member.log()[-3000:]}"
 
@@ -231,7 +237,6 @@ def no_revision_is_repeated_through_random_faults_and_a_clock_that_goes_back():
     seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
     print("SEED", seed, flush=True)
     chance = random.Random(seed)
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", f"{SCRATCH}/clock.so", Path(__file__).with_name("clock.c")], check=True)
     cluster = Cluster().found()
     cluster.write()
     steps = ["^lsf", "^copy(to)? store:", "^touch .*seen", "ignore-times .*base-", "^touch .*timeline"]
@@ -240,7 +245,7 @@ def no_revision_is_repeated_through_random_faults_and_a_clock_that_goes_back():
         fail(".")
         cluster.put()
         cluster.lose()
-        cluster.founder.environment |= {"LD_PRELOAD": f"{SCRATCH}/clock.so", "DAYS_BACK": str(days)}
+        set_clock_back(cluster.founder, days)
         fail(step)
         cluster.start()
         cluster.expect_waiting("the store is down")
@@ -355,13 +360,27 @@ def old_copy_of_a_volume_uploads_nothing_and_says_why():
     cluster.lose()
     before = set(FILES.iterdir())
     os.rename(f"{SCRATCH}/copy", member.dir)
+    # A listing that precedes the first upload promises no return.
+    member.command.append("--archive-interval=1h")
+    CALLS.write_text("")
     cluster.start()
+    member.wait_until_serving()
+    assert until(lambda: "lsf" in CALLS.read_text(), 90, 0.1)
+    assert not until(lambda: 'etclite_archive_return_blocked{reason="none"}' in metrics(member), 5, 0.5)
+    assert "Returns by itself: not known" in status(member)
+    member.kill()
+    member.command.pop()
+    # With another date, a base snapshot of the wrong history is due at once.
+    set_clock_back(member, 2)
+    bases = set(Path(member.dir).rglob("base-*.db"))
+    cluster.start()
+    assert until(lambda: set(Path(member.dir).rglob("base-*.db")) - bases, 90, 0.1)
     expect_log(member, "an old copy of the data directory")
     expect_outlook(member, "other_timeline")
     assert set(FILES.iterdir()) == before
     # A new timeline ends the conflict, and leaves the earlier one as it is.
     (earlier,) = timelines()
-    contents = {path: path.read_bytes() for path in FILES.glob(f"{earlier}.log-*")}
+    contents = {path: path.read_bytes() for path in FILES.glob(f"{earlier}.*")}
     member.stop()
     member.command.append("--force-new-cluster")
     cluster.start()
@@ -369,8 +388,27 @@ def old_copy_of_a_volume_uploads_nothing_and_says_why():
     cluster.expect_keys()
     cluster.write()
     expect_outlook(member, "none")
-    assert all(path.read_bytes() == data for path, data in contents.items())
+    assert {path: path.read_bytes() for path in FILES.glob(f"{earlier}.*")} == contents
     tool("verify", "--timeline", earlier)
+
+
+def status_counts_the_writes_that_were_dropped_during_an_outage():
+    cluster = Cluster(1, "--history-max-bytes=2MiB").found()
+    member = cluster.founder
+    cluster.write()
+    fail(".")
+    while "drops entries" not in member.log():
+        cluster.keys |= cluster.put(100_000)
+    for _ in range(2):
+        assert until(lambda: metrics(member)['etclite_archive_restorable{destination="remote"}'] == "0", 30, 0.3)
+        assert "Lost with all disks: possibly everything" in status(member)
+        member.stop()
+        cluster.start()
+        member.wait_until_serving()
+    fail("")
+    cluster.write()
+    cluster.lose_and_start()
+    cluster.expect_keys()
 
 
 def put_back_old_volumes(cluster, members):
@@ -609,6 +647,7 @@ SCENARIOS = (
     timeline_that_a_person_rejected_does_not_win_when_it_grows,
     cluster_that_was_only_cut_off_is_not_passed_over,
     old_copy_of_a_volume_uploads_nothing_and_says_why,
+    status_counts_the_writes_that_were_dropped_during_an_outage,
     old_volumes_that_overtake_the_archive_do_not_spoil_it,
     one_old_volume_and_a_torn_upload_stop_no_upload,
     wrong_password_starts_no_empty_cluster_and_is_not_logged,

@@ -13,7 +13,8 @@ package struct ArchiverStatus: Equatable, Sendable {
         /// The nanoseconds for which the oldest entry or base snapshot that has not arrived has waited; 0 if there is
         /// none.
         package var lag: Int64 = 0
-        /// Whether it has a base snapshot, or the first entry, and all entries from there to `index`.
+        /// Whether it has a base snapshot, or the first entry, and all entries from there to `index`, and whether the
+        /// history still has the later ones.
         package var isRestorable = false
         package var failures: UInt64 = 0
         /// When `failures` last grew.

@@ -158,7 +158,7 @@ groups:
         for: 30m
         labels: {severity: critical}
         annotations:
-          summary: The newest archived entry does not follow a base snapshot. Run etcliteutl verify on the archive.
+          summary: A gap separates the latest changes from the last archived base snapshot. Run etcliteutl verify on the archive.
           runbook_url: docs/runbooks/failing-archive.md
       - alert: EtcliteArchiveGap
         expr: increase(etclite_archive_gaps_total[1h]) > 0

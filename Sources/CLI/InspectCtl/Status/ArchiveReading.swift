@@ -41,7 +41,7 @@ extension MemberReading {
     /// Whether `--initial-restore` names the remote archive, from which the cluster then returns by itself.
     var isReturnEnabled: Bool { metrics["etclite_archive_return_enabled"] == 1 }
 
-    /// `none`, or the reason that would block that return. Nil until the member has listed the archive.
+    /// `none`, or the reason that would block that return. Nil until the member has checked the archive.
     var returnOutlook: String? { metrics.samples("etclite_archive_return_blocked").first?["reason"] }
 
     /// The behaviour of a cluster that would not return with its latest state.

@@ -68,7 +68,7 @@ struct ClusterHealth {
             add(Problem(.returnBlocked, "after a loss of all disks, the cluster would \(obstacle)"))
         }
         if awaitsListing {
-            unseen.append("the remote archive, which no member has listed yet; try again")
+            unseen.append("the remote archive, which no member has checked yet; try again")
         }
     }
 

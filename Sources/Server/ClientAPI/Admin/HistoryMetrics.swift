@@ -95,7 +95,8 @@ package struct HistoryMetrics {
         }
         write(
             "restorable", .gauge,
-            help: "Whether the newest archived entry follows a base snapshot without a gap (1) or not (0)."
+            help:
+                "Whether the archive and the files that wait for it follow a base snapshot without a gap (1) or not (0)."
         ) {
             $0.isRestorable ? "1" : "0"
         }

@@ -51,9 +51,11 @@ struct Delivery: Sendable {
         !file.isBase && file.member == item.file.member && file.end > lastIndex
     }
 
-    /// Whether the file of this timeline is a closed segment with some of this file's entries.
+    /// Whether the file of this timeline is a closed segment with some of this file's entries. Of a base snapshot,
+    /// only the last entry counts.
     private func overlaps(_ file: HistoryFile) -> Bool {
-        !file.isBase && !file.isOpen && file.start < item.end && file.end > item.start
+        !file.isBase && !file.isOpen && file.start < item.end
+            && (item.file.isBase ? file.end >= item.end : file.end > item.start)
     }
 
     /// Throws unless the archive directory is writable.
@@ -162,7 +164,7 @@ struct Delivery: Sendable {
         Failpoint.hit("archive.after-rename")
     }
 
-    /// A segment of a remote archive that has another history for the entries of this one, if there is any.
+    /// A segment of a remote archive that has another history for the entries of this file, if there is any.
     ///
     /// - Parameters:
     ///   - files: The archive's files of the timeline, ordered by `start`.
@@ -171,7 +173,8 @@ struct Delivery: Sendable {
         among files: [HistoryFile], in rclone: Rclone, staging: String, _ cancellation: CancellationToken
     ) throws(StorageError) -> HistoryFile? {
         let overlapping = files.filter(overlaps(_:))
-        guard !overlapping.isEmpty, let segment = try openSource(cancellation) else { return nil }
+        guard !overlapping.isEmpty else { return nil }
+        let segment = try openSource(cancellation)
         try FileOperations.makeDurableDirectory(staging, withParents: false)
         // Two logs that have an entry in common agree up to it, so the last file of each member speaks for the others.
         // An interrupted upload may have truncated it, and rclone's encryption cannot even download such a file.
@@ -269,8 +272,9 @@ struct Delivery: Sendable {
                 try FileOperations.remove(plain)
                 try Zstd.decompress(path, to: plain, cancellation)
             }
-            if let segment {
+            if !file.isBase {
                 guard let other = try openVerified(file, at: plain, cancellation) else { return nil }
+                guard let segment else { return try other.position(at: item.end).position.time == item.range.end.time }
                 return try agrees(segment, with: other)
             }
             _ = try BackupFile.verify(plain, cancellation)

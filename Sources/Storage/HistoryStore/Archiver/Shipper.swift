@@ -72,7 +72,9 @@ final class Shipper {
         var name = "dir"
         if case .command = destination {
             name = settings.archiveRemote == nil ? "command" : "remote"
-            survey = settings.archiveRemote.map { RemoteSurvey(remote: $0, interval: settings.archiveInterval) }
+            survey = settings.archiveRemote.map {
+                RemoteSurvey(remote: $0, member: identity.member, interval: settings.archiveInterval)
+            }
         }
         status = ArchiverStatus.Destination(name: name)
         transfer = directory.transfer
@@ -185,7 +187,7 @@ final class Shipper {
         guard let remote = survey?.remote, running.isEmpty else { return }
         do throws(StorageError) {
             // Starting over would let a `forget` erase writes that no archive has.
-            guard try survey?.collect(at: now) == true, forgetting == nil else { return }
+            guard try survey?.collect(uploadedEnd: progress.end, at: now) == true, forgetting == nil else { return }
             host.report(.remoteEmptied(remote))
             startOver(after: stateIndex)
         } catch { host.report(.remoteUnusable(error)) }
@@ -399,7 +401,9 @@ final class Shipper {
         var status = status
         status.index = progress.end
         status.time = progress.endTime
-        status.isRestorable = progress.isRestorable
+        // The lag covers only the files that still wait, so it says nothing about entries that have been dropped.
+        let isContinued = max(progress.end, progress.base) >= contents.window().start.index
+        status.isRestorable = progress.isRestorable && isContinued
         status.baseIndex = progress.base
         status.lag = next(contents, staged: staged).map { now - $0.createdAt }.max() ?? 0
         return status

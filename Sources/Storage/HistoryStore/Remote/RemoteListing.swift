@@ -1,4 +1,5 @@
 import History
+import Raft
 import StateStore
 import StorageFiles
 
@@ -27,6 +28,7 @@ package struct RemoteListing: Sendable {
     package private(set) var foreignName: String?
     /// The revisions of the `timeline` records.
     package private(set) var recordedRevisions: [Timeline: UInt64] = [:]
+    private var files: [Timeline: [HistoryFile]] = [:]
     private var records: Set<RemoteRecord> = []
     private var seenEnds: [Timeline: [Timeline: UInt64]] = [:]
     private var lastChoice: UInt64 = 0
@@ -35,7 +37,6 @@ package struct RemoteListing: Sendable {
     /// - Parameter names: That of a directory ends with a slash.
     package init(names: some Collection<String>) {
         count = names.count
-        var files: [Timeline: [HistoryFile]] = [:]
         // Newer versions of rclone leave such a file when an upload is interrupted.
         for name in names where !name.hasSuffix(".partial") {
             if let file = HistoryFile(name: name) ?? HistoryFile(extendedName: name), let timeline = file.prefix {
@@ -77,6 +78,11 @@ package struct RemoteListing: Sendable {
     }
 
     package var timelines: [Timeline] { ends.keys.sorted { $0.description < $1.description } }
+
+    /// The last index in the segments that one member has uploaded; 0 if there are none.
+    func end(of timeline: Timeline, from member: MemberID) -> UInt64 {
+        files[timeline]?.filter { !$0.isBase && $0.member == member }.map(\.end).max() ?? 0
+    }
 
     /// Whether the archive has nothing, except perhaps its mark.
     package var isUnused: Bool { ends.isEmpty && foreignName == nil && records.isSubset(of: [.newArchive]) }

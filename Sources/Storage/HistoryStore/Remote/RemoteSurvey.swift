@@ -1,5 +1,6 @@
 import Codec
 import History
+import Raft
 import StateStore
 import StorageFiles
 
@@ -13,6 +14,7 @@ struct RemoteSurvey {
     }
 
     let remote: String
+    private let member: MemberID
     private let interval: Int64
     private var running: Running?
     /// The start of the next listing. It is `max` while one runs, unless an upload has outdated that one.
@@ -22,8 +24,9 @@ struct RemoteSurvey {
     /// Nil until it is known.
     private(set) var outlook: ReturnOutlook?
 
-    init(remote: String, interval: Int64) {
+    init(remote: String, member: MemberID, interval: Int64) {
         self.remote = remote
+        self.member = member
         self.interval = min(interval, 3600 * HistorySettings.second)
     }
 
@@ -62,7 +65,7 @@ struct RemoteSurvey {
             }
             let rest = Delivery.Tail(timeline: timeline, files: files.filter { $0.end > item.end }, separate: [])
             if let file = try delivery.contradiction(among: files, in: rclone, staging: staging, cancellation) {
-                // After `--force-new-cluster`, the segment must not hold up the new timeline, which has its effects.
+                // After `--force-new-cluster`, the file must not hold up the new timeline, which has its effects.
                 guard timeline == present else { return .archived(substitutes: [], tail: rest) }
                 throw .rejected(
                     "\(remote) has \(file.name) with a different history for the same indexes, as after an old copy of "
@@ -97,8 +100,9 @@ struct RemoteSurvey {
 
     /// Collects a finished listing.
     ///
+    /// - Parameter uploadedEnd: The last index that this member has uploaded by now.
     /// - Returns: Whether the archive can no longer restore what this member has uploaded.
-    mutating func collect(at now: MonotonicTime) throws(StorageError) -> Bool {
+    mutating func collect(uploadedEnd: UInt64, at now: MonotonicTime) throws(StorageError) -> Bool {
         guard let finished = running, let result = finished.job.result else { return false }
         running = nil
         var intervals = 1
@@ -107,7 +111,10 @@ struct RemoteSurvey {
         let listing = try result.get()
         let timeline = finished.timeline
         let progress = finished.progress
-        outlook = progress.lastIndex(of: timeline.number) == nil ? nil : listing.outlook(for: timeline)
+        // A segment of this member that it does not remember may have another history. The next upload compares it.
+        let isKnown =
+            progress.lastIndex(of: timeline.number) != nil && listing.end(of: timeline, from: member) <= uploadedEnd
+        outlook = isKnown ? listing.outlook(for: timeline) : nil
         // A request lists about 1,000 names, so the listings cost about as many requests as the uploads.
         intervals = min(1 + listing.count / 1000, outlook == .clear ? 60 : 5)
         if outlook != nil, listing.recordedRevisions[timeline] == nil { recorded = nil }
