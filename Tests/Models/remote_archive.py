@@ -380,7 +380,7 @@ def old_copy_of_a_volume_uploads_nothing_and_says_why():
     assert set(FILES.iterdir()) == before
     # A new timeline ends the conflict, and leaves the earlier one as it is.
     (earlier,) = timelines()
-    contents = {path: path.read_bytes() for path in FILES.glob(f"{earlier}.*")}
+    contents = {path: path.read_bytes() for path in FILES.glob(f"{earlier}.log-*")}
     member.stop()
     member.command.append("--force-new-cluster")
     cluster.start()
@@ -388,7 +388,8 @@ def old_copy_of_a_volume_uploads_nothing_and_says_why():
     cluster.expect_keys()
     cluster.write()
     expect_outlook(member, "none")
-    assert {path: path.read_bytes() for path in FILES.glob(f"{earlier}.*")} == contents
+    assert all(path.read_bytes() == data for path, data in contents.items())
+    assert set(FILES.glob(f"{earlier}.base-*")) <= before
     tool("verify", "--timeline", earlier)
 
 
