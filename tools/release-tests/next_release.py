@@ -82,7 +82,7 @@ class RollingUpgrade(LoadedCluster):
         step("a member heals in the new format")
         member = self.members[0]
         member.stop()
-        member.expect_no_rollback("supports only")
+        member.expect_no_rollback("cannot be rolled back")
         for path in member.directory.glob("member/tree.db*"):
             path.unlink()
         member.start(NEW)
@@ -108,7 +108,7 @@ class RollingUpgrade(LoadedCluster):
         notes = {query(member.state, "SELECT max(entry) FROM notes") for member in (a, b, c, restored)}
         assert len(notes) == 1 and None not in notes, f"the entries of the new kind had different effects: {notes}"
         report = run(OLD / "etcliteutl", "restore", "--archive", self.archive, "--data-dir", WORK / "partial", succeeds=False)
-        assert "supports only" in report and "Choose" not in report, report
+        assert "cannot be rolled back" in report and "Choose" not in report, report
         for command in (["verify", self.archive], ["status", a.directory, b.directory]):
             report = run(OLD / "etcliteutl", *command, succeeds=False)
             assert "newer" in report.splitlines()[-1], report
