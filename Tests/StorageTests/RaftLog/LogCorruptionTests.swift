@@ -190,6 +190,31 @@ struct TornTailTests {
         }
     }
 
+    @Test("A frame that a kill has split is a torn write, even if its checksum suggests a flip before the split")
+    func splitFrameBeyondTheIndexIsTornWrite() throws {
+        let source = directory.file("split.db")
+        try Logs.createSmall(source)
+        let store = try LogStore(source)
+        try store.write(nil, [Logs.entry(1)])
+        let start = try Logs.walBytes(source)
+        let earlierIndex = try Files.read(source + "-shm")
+        try store.write(nil, [Logs.entry(2, value: [UInt8](repeating: 0x76, count: 40_000))])
+        var image = try DiskImage(of: source, withIndex: true)
+        let split = try #require(
+            stride(from: (start / 4096 + 2) * 4096, to: image.wal.count, by: 4096).first {
+                (100..<900).contains(($0 - 32) % Logs.frameBytes)
+            })
+        // The highest bit of a word changes the checksum as that of every third word does.
+        image.wal[split + 3] ^= 0x80
+        try image.restore(to: path)
+        #expect(try WALFile.inspect(path + "-wal").isCorrupted, "the index has the transaction")
+
+        image.index = earlierIndex
+        try image.restore(to: path)
+        #expect(try !WALFile.inspect(path + "-wal").isCorrupted)
+        #expect(try LogStore(path).tail.position.index == 1)
+    }
+
     @Test("Frames that a failed transaction left after a torn one are not corruption, despite current salts")
     func leftoversOfFailedTransactionAreNotCorruption() throws {
         let source = directory.file("leftovers.db")

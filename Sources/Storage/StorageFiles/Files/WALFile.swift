@@ -259,7 +259,7 @@ package enum WALFile {
         // 2. Classify the first invalid frame: a leftover of an earlier generation, a torn write, or a bit flip.
         if !afterPowerLoss,
             let reason = corruptionReason(
-                broken.frame, broken.link, isIndexed: index.map { indexedFrames(in: $0, header) > number } ?? false)
+                broken.frame, broken.link, indexedFrames: index.flatMap { indexedFrames(in: $0, header) })
         {
             return .corrupted(location: "frame \(number + 1)", reason: reason)
         }
@@ -310,7 +310,7 @@ package enum WALFile {
     }
 
     /// The reason why an invalid frame cannot be a torn write, given that no power was lost; nil if it can be one.
-    private static func corruptionReason(_ frame: Frame, _ link: Link, isIndexed: Bool) -> String? {
+    private static func corruptionReason(_ frame: Frame, _ link: Link, indexedFrames: Int?) -> String? {
         if link.continuesChain { return "its salts are wrong, but its checksum is correct" }
         // A killed process may have written the header but not the page. Assume that for the frames whose page versions
         // most often differ in one word: the first frame, and the hard state page after an election.
@@ -318,8 +318,12 @@ package enum WALFile {
         // Unless the frame is known to have been complete, also ignore the words after the first page cache boundary. A
         // kill can split the write there and leave data of an earlier generation.
         let start = headerBytes + frame.number * frame.bytes.count
+        let isIndexed = frame.number < indexedFrames ?? 0
         let uncertainWords =
             isIndexed ? 0 : max(0, start + frame.bytes.count - (start / cachePageBytes + 1) * cachePageBytes) / 4
+        // Changes in the uncertain words can add up to what looks like a change in an earlier one. So the checksum is
+        // not asked if the index shows that the frame was never committed.
+        if uncertainWords > 0, indexedFrames != nil { return nil }
         guard
             link.computed.differsByOneWord(
                 from: link.stored, words: 2 + frame.pageBytes / 4, excludingLast: uncertainWords)
@@ -328,12 +332,12 @@ package enum WALFile {
     }
 
     /// The frame count in the WAL index that the previous process left
-    /// (sqlite.org/walformat.html#the_wal_index_header). The index is updated only after a commit is fully written. 0
+    /// (sqlite.org/walformat.html#the_wal_index_header). The index is updated only after a commit is fully written. Nil
     /// if there is no index or it belongs to an earlier generation.
-    private static func indexedFrames(in index: String, _ header: Header) -> Int {
-        guard let bytes = OpenFile(index, readAheadBytes: 0)?.read(0, 96) else { return 0 }
+    private static func indexedFrames(in index: String, _ header: Header) -> Int? {
+        guard let bytes = OpenFile(index, readAheadBytes: 0)?.read(0, 96) else { return nil }
         // The header has two copies, to detect an unfinished update.
-        guard bytes[..<48] == bytes[48...], header.salts == (word(bytes, 32), word(bytes, 36)) else { return 0 }
+        guard bytes[..<48] == bytes[48...], header.salts == (word(bytes, 32), word(bytes, 36)) else { return nil }
         // In native byte order, unlike the salts.
         return Int(bytes.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: 16, as: UInt32.self) })
     }
