@@ -39,6 +39,8 @@ enum Logs {
 
     /// The size of a WAL frame: its header and a page.
     static let frameBytes = 24 + 1024
+    /// The root page of `hard_state`, which `0001_log_initial` creates.
+    static let hardStatePage = 4
 
     /// The WAL's size up to the end of the last commit; preallocated space may follow.
     static func walBytes(_ path: String) throws -> Int {

@@ -43,7 +43,7 @@ struct HardStateTests {
     @Test("Any bit flip in the hard state page either fails the start or changes nothing")
     func bitFlipInHardStatePageIsDetectedOrHarmless() throws {
         let bytes = try Files.read(path)
-        let page = (Int(WALFile.hardStatePage) - 1) * 1024..<Int(WALFile.hardStatePage) * 1024
+        let page = (Logs.hardStatePage - 1) * 1024..<Logs.hardStatePage * 1024
         // The page header, and the page's only cell at its end.
         let used = Array(page.prefix(12)) + Array(page.suffix(64))
         var found = 0

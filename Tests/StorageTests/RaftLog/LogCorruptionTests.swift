@@ -145,7 +145,7 @@ struct TornTailTests {
         var image = try DiskImage(of: source)
         let frames = (image.wal.count - 32) / Logs.frameBytes
         let last = try #require(
-            (0..<frames).last { image.wal[32 + $0 * Logs.frameBytes + 3] == UInt8(WALFile.hardStatePage) })
+            (0..<frames).last { image.wal[32 + $0 * Logs.frameBytes + 3] == UInt8(Logs.hardStatePage) })
         // The row is the page's last cell. Its term is the byte with value 7, which was 6 before.
         let start = 32 + last * Logs.frameBytes + 24
         let page = image.wal[start..<(start + 1024)]
@@ -162,22 +162,19 @@ struct TornTailTests {
         let connection = try Connection(path, as: .reader)
         defer { connection.close() }
         let root = try connection.integer("SELECT rootpage FROM sqlite_schema WHERE name = 'hard_state'")
-        #expect(root == Int64(WALFile.hardStatePage))
+        #expect(root == Int64(Logs.hardStatePage))
     }
 
     @Test("After a power loss, an old page under a new header is a torn write, however small the difference")
     func almostEqualPageAfterPowerLossIsTornWrite() throws {
+        let log = try CrashedLog(in: try TemporaryDirectory(), withIndex: true)
         let start = log.commits[log.commits.count - 2].walBytes
         for position in stride(from: start + 24, to: log.image.wal.count, by: 97)
         where (position - 32) % Logs.frameBytes >= 24 {
             var image = log.image
             image.wal[position] ^= 1
             try image.restore(to: path)
-            // A kill splits a write only at a page cache boundary.
-            let frame = 32 + (position - 32) / Logs.frameBytes * Logs.frameBytes
-            let isDetectable = position < (frame / 4096 + 1) * 4096
-            #expect(
-                try WALFile.inspect(path + "-wal").isCorrupted == isDetectable, "byte \(position): no power was lost")
+            #expect(try WALFile.inspect(path + "-wal").isCorrupted, "byte \(position): no power was lost")
             guard case .torn = try WALFile.inspect(path + "-wal", afterPowerLoss: true) else {
                 Issue.record("byte \(position): \(try WALFile.inspect(path + "-wal", afterPowerLoss: true))")
                 continue
@@ -190,29 +187,29 @@ struct TornTailTests {
         }
     }
 
-    @Test("A frame that a kill has split is a torn write, even if its checksum suggests a flip before the split")
-    func splitFrameBeyondTheIndexIsTornWrite() throws {
+    @Test("An old page that differs in one word is a torn write in each frame that the index lacks")
+    func almostEqualPageBeyondTheIndexIsTornWrite() throws {
         let source = directory.file("split.db")
         try Logs.createSmall(source)
         let store = try LogStore(source)
         try store.write(nil, [Logs.entry(1)])
         let start = try Logs.walBytes(source)
         let earlierIndex = try Files.read(source + "-shm")
-        try store.write(nil, [Logs.entry(2, value: [UInt8](repeating: 0x76, count: 40_000))])
-        var image = try DiskImage(of: source, withIndex: true)
-        let split = try #require(
-            stride(from: (start / 4096 + 2) * 4096, to: image.wal.count, by: 4096).first {
-                (100..<900).contains(($0 - 32) % Logs.frameBytes)
-            })
-        // The highest bit of a word changes the checksum as that of every third word does.
-        image.wal[split + 3] ^= 0x80
-        try image.restore(to: path)
-        #expect(try WALFile.inspect(path + "-wal").isCorrupted, "the index has the transaction")
+        try store.write(nil, [Logs.entry(2, value: [UInt8](repeating: 0x76, count: 9000))])
+        for frame in stride(from: start, to: try Logs.walBytes(source), by: Logs.frameBytes) {
+            var image = try DiskImage(of: source, withIndex: true)
+            // The overflow pages of equal values differ only in their first word, the number of the next page.
+            image.wal[frame + 24 + 3] ^= 1
+            try image.restore(to: path)
+            #expect(try WALFile.inspect(path + "-wal").isCorrupted, "byte \(frame): the index has the transaction")
 
-        image.index = earlierIndex
-        try image.restore(to: path)
-        #expect(try !WALFile.inspect(path + "-wal").isCorrupted)
-        #expect(try LogStore(path).tail.position.index == 1)
+            for index in [earlierIndex, []] {
+                image.index = index
+                try image.restore(to: path)
+                #expect(try !WALFile.inspect(path + "-wal").isCorrupted, "byte \(frame)")
+                #expect(try LogStore(path).tail.position.index == 1)
+            }
+        }
     }
 
     @Test("Frames that a failed transaction left after a torn one are not corruption, despite current salts")

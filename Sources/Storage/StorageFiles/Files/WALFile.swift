@@ -20,9 +20,9 @@ import SQLite
 /// power. Dropping it loses a transaction only if a bit flipped exactly there, and `Verification` still detects the
 /// loss of applied entries. So the transaction is dropped, and this is logged.
 ///
-/// If the file was written since boot, however, no power was lost, and a checksum that is off by a single word counts
-/// as a bit flip. A kill can cause the same pattern by splitting a write. There the WAL index (`-shm`) that the process
-/// left decides; without one, the write counts as torn.
+/// If the file was written since boot, however, no power was lost. A kill can leave the same pattern, but only in a
+/// frame that the WAL index (`-shm`) does not have yet. So in a frame that the index has, a checksum that is off by a
+/// single word counts as a bit flip. Without an index, `LogEndMarker` shows whether acknowledged entries were dropped.
 package enum WALFile {
     package enum Verdict: Equatable, Sendable {
         /// The WAL is valid. `frames` counts the frames of committed transactions.
@@ -42,11 +42,7 @@ package enum WALFile {
     }
 
     private static let headerBytes = 32
-    /// The page size of the kernel's page cache. A killed process may have written only some whole pages of a write.
-    private static let cachePageBytes = 4096
     private static let frameHeaderBytes = 24
-    /// The root page of `hard_state`, which `0001_log_initial` creates.
-    package static let hardStatePage: UInt32 = 4
 
     /// - Parameter afterPowerLoss: Whether the machine may have lost power since the last write; nil infers it from the
     ///   file's mtime.
@@ -312,21 +308,9 @@ package enum WALFile {
     /// The reason why an invalid frame cannot be a torn write, given that no power was lost; nil if it can be one.
     private static func corruptionReason(_ frame: Frame, _ link: Link, indexedFrames: Int?) -> String? {
         if link.continuesChain { return "its salts are wrong, but its checksum is correct" }
-        // A killed process may have written the header but not the page. Assume that for the frames whose page versions
-        // most often differ in one word: the first frame, and the hard state page after an election.
-        guard frame.hasCurrentSalts, frame.number > 0, frame.page != hardStatePage else { return nil }
-        // Unless the frame is known to have been complete, also ignore the words after the first page cache boundary. A
-        // kill can split the write there and leave data of an earlier generation.
-        let start = headerBytes + frame.number * frame.bytes.count
-        let isIndexed = frame.number < indexedFrames ?? 0
-        let uncertainWords =
-            isIndexed ? 0 : max(0, start + frame.bytes.count - (start / cachePageBytes + 1) * cachePageBytes) / 4
-        // Changes in the uncertain words can add up to what looks like a change in an earlier one. So the checksum is
-        // not asked if the index shows that the frame was never committed.
-        if uncertainWords > 0, indexedFrames != nil { return nil }
-        guard
-            link.computed.differsByOneWord(
-                from: link.stored, words: 2 + frame.pageBytes / 4, excludingLast: uncertainWords)
+        // The index may be ahead of the WAL in a copy of a running member, so it does not decide alone.
+        guard frame.hasCurrentSalts, frame.number < indexedFrames ?? 0,
+            link.computed.differsByOneWord(from: link.stored, words: 2 + frame.pageBytes / 4)
         else { return nil }
         return "its checksum is off by a single word, which indicates corruption rather than a torn write"
     }
@@ -472,24 +456,21 @@ package enum WALFile {
         }
 
         /// Whether changing a single word explains the difference. The word is in the stored checksum, or among the
-        /// last `words` words except the last `uncertainWords`.
+        /// last `words` words.
         ///
         /// A word `n` words before the end contributes to the two sums with the Fibonacci numbers n and n - 1 as
         /// factors, modulo 2^32. So each position takes one multiplication: of two consecutive factors, one is odd and
         /// therefore invertible.
-        func differsByOneWord(from stored: Checksum, words: Int, excludingLast uncertainWords: Int) -> Bool {
+        func differsByOneWord(from stored: Checksum, words: Int) -> Bool {
             let difference = (first &- stored.first, second &- stored.second)
-            if difference.1 == 0 { return true }
-            if difference.0 == 0 { return uncertainWords == 0 }
+            if difference.0 == 0 || difference.1 == 0 { return true }
             var factors: (UInt32, UInt32) = (1, 1)
             for position in 0..<words {
                 // The last word is in the second sum only; the one before it is in both.
                 let (one, two) = position == 0 ? (0, 1) : factors
                 let change =
                     one & 1 == 1 ? difference.0 &* Checksum.inverse(one) : difference.1 &* Checksum.inverse(two)
-                if position >= uncertainWords, change &* one == difference.0, change &* two == difference.1 {
-                    return true
-                }
+                if change &* one == difference.0, change &* two == difference.1 { return true }
                 if position > 0 { factors = (factors.1, factors.0 &+ factors.1) }
             }
             return false
