@@ -115,10 +115,15 @@ struct ClusterHealthTests {
         #expect(health(enabled).verdict == .unknown)
         #expect(health(clear).verdict == .healthy && health(clear).text.contains("itself: yes"))
         #expect(health(clear, archive()).text.contains("itself: no"))
-        for reason in ["unreachable", "empty", "no_latest_timeline", "other_timeline", "gap", "of_a_later_release"] {
+        for reason in [
+            "unreachable", "empty", "no_latest_timeline", "other_timeline", "gap", "two_histories",
+            "of_a_later_release",
+        ] {
             let blocked = health(enabled + "etclite_archive_return_blocked{reason=\"\(reason)\"} 1")
             #expect(blocked.problems.last?.alert == .returnBlocked && blocked.text.contains("itself: no, it would"))
-            #expect(blocked.text.contains("possibly everything") == ["empty", "gap"].contains(reason))
+            #expect(blocked.text.contains("possibly everything") == ["empty", "gap", "two_histories"].contains(reason))
         }
+        let conflict = health(clear, enabled + "etclite_archive_return_blocked{reason=\"two_histories\"} 1")
+        #expect(conflict.text.contains("possibly everything"), "one member has seen it")
     }
 }

@@ -366,8 +366,7 @@ def old_copy_of_a_volume_uploads_nothing_and_says_why():
     cluster.start()
     member.wait_until_serving()
     assert until(lambda: "lsf" in CALLS.read_text(), 90, 0.1)
-    assert not until(lambda: 'etclite_archive_return_blocked{reason="none"}' in metrics(member), 5, 0.5)
-    assert "Returns by itself: not known" in status(member)
+    expect_outlook(member, "other_timeline")
     member.kill()
     member.command.pop()
     # With another date, a base snapshot of the wrong history is due at once.
@@ -452,11 +451,75 @@ def old_volumes_that_overtake_the_archive_do_not_spoil_it():
     cluster.expect_keys()
 
 
+def expect_two_histories(member):
+    expect_outlook(member, "two_histories")
+    expect_log(member, "have different histories for the same indexes")
+    text = status(member)
+    assert "Returns by itself: no, it would wait, because two copies" in text and "Lost with all disks: possibly everything" in text, text
+
+
+def old_volumes_that_could_not_compare_promise_no_return():
+    cluster = Cluster().found()
+    member = cluster.founder
+    put_back_old_volumes(cluster, cluster.members)
+    cluster.keys, cluster.revision = {}, 0
+    fail(".")
+    cluster.start()
+    cluster.expect_keys()
+    for _ in range(30):
+        cluster.put()
+    fail(f"^copyto {REMOTE}/")
+    cluster.wait_for_archive()
+    expect_outlook(member, "unreachable")
+    expect_log(member, "could not be compared")
+    fail("")
+    expect_two_histories(member)
+    tool("verify", status=1)
+
+
+def live_clone_with_the_same_ids_is_reported_by_both():
+    original = Cluster().found()
+    original.write()
+    member = original.founder
+    member.stop()
+    clone = Cluster(prefix="clone")
+    shutil.copytree(member.dir, clone.founder.dir)
+    clone.keys = dict(original.keys)
+    common = max(int(path.name.split("-")[3]) for path in segments())
+    original.start()
+    original.expect_keys()
+    original.wait_for_archive()
+    clone.start()
+    clone.expect_keys()
+    clone.wait_for_archive()
+    for _ in range(5):
+        clone.put()
+    clone.wait_for_archive()
+    expect_outlook(member, "other_timeline")
+    # Fewer than the clone's, so that the segments get other names.
+    for _ in range(3):
+        original.put()
+    for cluster in original, clone:
+        expect_two_histories(cluster.founder)
+    clone.lose()
+    # The knowledge is in the archive, not in the process.
+    member.kill()
+    original.start()
+    member.wait_until_serving()
+    expect_two_histories(member)
+    original.lose_and_start()
+    original.expect_waiting("belongs to another history")
+    (timeline,) = timelines()
+    follow_runbook("Two histories", TIMELINE=timeline, INDEX=str(common), ASIDE="store:aside")
+    original.expect_serving()
+
+
 def one_old_volume_and_a_torn_upload_stop_no_upload():
     cluster = Cluster(3).found()
     put_back_old_volumes(cluster, [cluster.founder])
     torn = max(segments(), key=lambda path: path.name.split("-")[3])
-    torn.write_bytes(torn.read_bytes()[:-9])
+    intact = torn.read_bytes()
+    torn.write_bytes(intact[:-9])
     # With rclone's encryption, the download of such a file fails.
     fail(f"^copyto {REMOTE}/{torn.name}")
     cluster.start()
@@ -464,10 +527,16 @@ def one_old_volume_and_a_torn_upload_stop_no_upload():
     cluster.write()
     assert f"copyto {REMOTE}/" in CALLS.read_text(), "nothing was compared"
     assert "different history" not in cluster.founder.log()
+    # The member has uploaded some entries twice, which blocks no return.
+    torn.write_bytes(intact)
+    fail("")
+    assert until(lambda: "/overlap" in CALLS.read_text(), 90, 0.1)
+    expect_outlook(cluster.founder, "none")
     # The comparisons end when the member has passed the files that it found.
     cluster.write()
-    CALLS.write_text("")
     cluster.write()
+    CALLS.write_text("")
+    assert until(lambda: cluster.write() or CALLS.read_text().count("lsf") > 6, 90)
     assert not re.search(f"copyto {REMOTE}/.* {cluster.founder.dir}/", CALLS.read_text())
 
 
@@ -650,6 +719,8 @@ SCENARIOS = (
     old_copy_of_a_volume_uploads_nothing_and_says_why,
     status_counts_the_writes_that_were_dropped_during_an_outage,
     old_volumes_that_overtake_the_archive_do_not_spoil_it,
+    old_volumes_that_could_not_compare_promise_no_return,
+    live_clone_with_the_same_ids_is_reported_by_both,
     one_old_volume_and_a_torn_upload_stop_no_upload,
     wrong_password_starts_no_empty_cluster_and_is_not_logged,
     write_that_is_archived_during_the_restore_is_not_lost,

@@ -1,5 +1,5 @@
-/// Whether a cluster that lost all its volumes now would return from its remote archive by itself, as far as the names
-/// of the files tell. The raw value is the label of a metric.
+/// Whether a cluster that lost all its volumes now would return from its remote archive by itself, as far as its last
+/// listing tells. The raw value is the label of a metric.
 package enum ReturnOutlook: String, Sendable {
     case clear = "none"
     case unreachable
@@ -9,4 +9,6 @@ package enum ReturnOutlook: String, Sendable {
     case otherTimeline = "other_timeline"
     /// The newest files follow a gap, and no base snapshot.
     case gap
+    /// Two copies of the cluster have continued its timeline differently.
+    case twoHistories = "two_histories"
 }

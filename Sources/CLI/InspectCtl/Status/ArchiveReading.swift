@@ -53,6 +53,7 @@ extension MemberReading {
         case "no_latest_timeline": "wait for you to choose a timeline"
         case "other_timeline": "return with another timeline or an earlier moment"
         case "gap": "wait, because the archive has a gap"
+        case "two_histories": "wait, because two copies of the cluster have written to the archive"
         case let reason?: "wait (\(reason))"
         }
     }

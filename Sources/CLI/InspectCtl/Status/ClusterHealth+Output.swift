@@ -30,7 +30,7 @@ extension ClusterHealth {
             return (best.lag > 0 ? "the writes of the last \(best.lag.timeText)" : "nothing")
                 + (best.destination == "dir" ? ", if the volume of \(best.flag) survives" : "")
         }
-        if let archive = archives.filter(\.isRestorable).max(by: { $0.member.applied < $1.member.applied }) {
+        if let archive = restorableArchives.max(by: { $0.member.applied < $1.member.applied }) {
             return "not known without a quorum; \(archive.flag) "
                 + (archive.lag > 0
                     ? "is at least \(archive.lag.timeText) behind" : "has all that its member has applied")

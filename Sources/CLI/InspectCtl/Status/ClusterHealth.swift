@@ -61,7 +61,7 @@ struct ClusterHealth {
     private mutating func examineArchives() {
         // A new archive gets its first entries only after an interval. If they stay away, it is reported as behind.
         for archive in archives
-        where archive.hasEntries && !archives.contains(where: { $0.flag == archive.flag && $0.isRestorable }) {
+        where archive.hasEntries && !restorableArchives.contains(where: { $0.flag == archive.flag }) {
             add(Problem(.archiveNotRestorable, "\(archive.flag) cannot restore the latest changes"))
         }
         for obstacle in readings.filter(\.isReturnEnabled).compactMap(\.returnObstacle) {
@@ -165,6 +165,12 @@ struct ClusterHealth {
     var archives: [ArchiveReading] { readings.flatMap(\.archives) }
     var serving: [Member] { members.filter { $0.state == .serving } }
 
+    /// Two histories in the remote concern all members, also those whose listing does not show them yet.
+    var restorableArchives: [ArchiveReading] {
+        let hasTwoHistories = readings.contains { $0.returnOutlook == "two_histories" }
+        return archives.filter { $0.isRestorable && !(hasTwoHistories && $0.destination == "remote") }
+    }
+
     /// True in the first seconds of a cluster that is to return from its remote archive.
     var awaitsListing: Bool {
         readings.contains(where: \.isReturnEnabled) && readings.allSatisfy { $0.returnOutlook == nil }
@@ -190,7 +196,7 @@ struct ClusterHealth {
     ///
     /// A member without a quorum read does not count, because it cannot know which writes its archive lacks.
     var bestArchive: ArchiveReading? {
-        let usable = archives.filter { $0.isRestorable && $0.member.fault == nil }.sorted { $0.lag < $1.lag }
+        let usable = restorableArchives.filter { $0.member.fault == nil }.sorted { $0.lag < $1.lag }
         return usable.first { $0.destination != "dir" } ?? usable.first
     }
 }

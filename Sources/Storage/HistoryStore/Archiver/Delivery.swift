@@ -295,15 +295,12 @@ struct Delivery: Sendable {
     /// Another member's file need only have the same entry. If that member had a wrong state, the archive needs this
     /// copy most.
     private func agrees(_ segment: Segment, with other: Segment) throws(StorageError) -> Bool {
+        guard other.header.file.member == item.file.member else { return try segment.hasSameHistory(as: other) }
         let end = segment.header.end
         let otherEnd = other.header.end
+        if end.index == otherEnd.index { return end == otherEnd }
         let index = min(end.index, otherEnd.index)
-        let ours = try segment.position(at: index)
-        let theirs = try other.position(at: index)
-        guard other.header.file.member == item.file.member else {
-            return ours.term == theirs.term && ours.position.time == theirs.position.time
-        }
-        return end.index == otherEnd.index ? end == otherEnd : ours == theirs
+        return try segment.position(at: index) == other.position(at: index)
     }
 
     private func conflict(with path: String) -> StorageError {

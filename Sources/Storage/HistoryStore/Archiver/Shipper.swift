@@ -73,7 +73,9 @@ final class Shipper {
         if case .command = destination {
             name = settings.archiveRemote == nil ? "command" : "remote"
             survey = settings.archiveRemote.map {
-                RemoteSurvey(remote: $0, member: identity.member, interval: settings.archiveInterval)
+                RemoteSurvey(
+                    remote: $0, member: identity.member, interval: settings.archiveInterval, staging: directory.transfer
+                )
             }
         }
         status = ArchiverStatus.Destination(name: name)
@@ -143,7 +145,7 @@ final class Shipper {
     var isFailing: Bool { backoff.isFailing }
     var isRunning: Bool { !running.isEmpty }
     var returnOutlook: ReturnOutlook? {
-        guard survey != nil, isFailing else { return survey?.outlook }
+        guard let survey, isFailing, survey.outlook != .twoHistories else { return survey?.outlook }
         return isContradicted ? .otherTimeline : .unreachable
     }
 
@@ -182,12 +184,14 @@ final class Shipper {
         report(.failed("\(archive) has not responded for \(Self.hangSeconds) s; check its volume"))
     }
 
-    /// Reports a listing that has failed, or that lacks what was uploaded.
+    /// Reports a listing that has failed, that has another history, or that lacks what was uploaded.
     private func checkRemote(stateIndex: UInt64, at now: MonotonicTime) {
         guard let remote = survey?.remote, running.isEmpty else { return }
         do throws(StorageError) {
+            let lastIndex = max(logEndAtStart, stateIndex)
+            let lacksUploads = try survey?.collect(uploadedEnd: progress.end, lastIndex: lastIndex, at: now) == true
             // Starting over would let a `forget` erase writes that no archive has.
-            guard try survey?.collect(uploadedEnd: progress.end, at: now) == true, forgetting == nil else { return }
+            guard lacksUploads, forgetting == nil else { return }
             host.report(.remoteEmptied(remote))
             startOver(after: stateIndex)
         } catch { host.report(.remoteUnusable(error)) }
@@ -361,8 +365,7 @@ final class Shipper {
             case .command:
                 guard isReady, running.isEmpty else { return }
                 let isReturning = isFounding && settings.returnsFromRemote
-                let upload = survey?.upload(
-                    delivery, tail: tail, present: present, isReturning: isReturning, staging: transfer)
+                let upload = survey?.upload(delivery, tail: tail, present: present, isReturning: isReturning)
                 let job = ArchiverJob(.archive, on: host) {
                     [transfer, command = host.runCommand] (cancellation) throws(StorageError) in
                     if let upload { return try upload(cancellation) }
@@ -403,7 +406,7 @@ final class Shipper {
         status.time = progress.endTime
         // The lag covers only the files that still wait, so it says nothing about entries that have been dropped.
         let isContinued = max(progress.end, progress.base) >= contents.window().start.index
-        status.isRestorable = progress.isRestorable && isContinued
+        status.isRestorable = progress.isRestorable && isContinued && survey?.outlook != .twoHistories
         status.baseIndex = progress.base
         status.lag = next(contents, staged: staged).map { now - $0.createdAt }.max() ?? 0
         return status
