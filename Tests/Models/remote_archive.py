@@ -463,12 +463,23 @@ def old_volumes_that_could_not_compare_promise_no_return():
     member = cluster.founder
     put_back_old_volumes(cluster, cluster.members)
     cluster.keys, cluster.revision = {}, 0
-    fail(".")
+    # The pipe holds up the first listing until the member has overtaken the archive. No upload is due by then.
+    FAULT.unlink()
+    os.mkfifo(FAULT)
+    member.command.append("--archive-interval=1h")
     cluster.start()
     cluster.expect_keys()
     for _ in range(30):
         cluster.put()
-    fail(f"^copyto {REMOTE}/")
+    with FAULT.open("w"):
+        FAULT.unlink()
+        fail(f"^copyto {REMOTE}/")
+    assert not until(lambda: 'etclite_archive_return_blocked{reason="none"}' in metrics(member), 5, 0.5)
+    assert "Returns by itself: not known" in status(member)
+    member.kill()
+    member.command.pop()
+    cluster.start()
+    member.wait_until_serving()
     cluster.wait_for_archive()
     expect_outlook(member, "unreachable")
     expect_log(member, "could not be compared")
