@@ -127,7 +127,8 @@ class Cluster:
 
         def is_archived():
             page = metrics(self.founder)
-            newest, restorable = (page[f'etclite_archive_{name}{{destination="remote"}}'] for name in ("newest_index", "restorable"))
+            # A member that has just started may serve before its archiver has reported.
+            newest, restorable = (page.get(f'etclite_archive_{name}{{destination="remote"}}', 0) for name in ("newest_index", "restorable"))
             return int(newest) >= index and restorable == "1"
 
         assert until(is_archived, 90, 0.3), self.founder.log()[-3000:]
