@@ -168,7 +168,7 @@ struct BackupAccidentTests {
         func live(in name: String, _ flags: [String]) throws {
             let server = try Server(testDir(name), flags: ["--auto-join"] + flags)
             let revision = try #require(try V3JSONClient(port: server.port).put("/key", name))
-            #expect(revision > seen, "\(name)")
+            #expect(revision > seen && revision < 100_000_000_000_000, "\(name)")
             seen = revision
             if flags.contains("--archive-dir") { try server.client().awaitArchived() }
             try server.stop()

@@ -6,10 +6,20 @@ import StorageFiles
 
 /// `--initial-restore`: gives the founder of a cluster the data of a backup, an etcd snapshot or an archive.
 enum InitialRestore {
-    /// The Unix time in microseconds. The flag stays set, so earlier clusters may have started from the same source,
-    /// and their clients may still run. No archive need tell their revisions, but no cluster makes more than one in a
-    /// microsecond.
-    private static var clockRevision: UInt64 { UInt64(clamping: WallClock.systemTime / 1000) }
+    /// The lowest revision of a cluster that is restored at this time: 50,000 for each second since the start of 2026.
+    ///
+    /// The flag stays set, so earlier clusters may have started from the same source, and their clients may still run.
+    /// No archive need tell their revisions, but hardly any cluster keeps up this rate. A faster clock would soon need
+    /// 15 digits, and Lua, in which APISIX is written, keeps only 14.
+    ///
+    /// - Parameter time: Nanoseconds since 1970 UTC.
+    /// - Returns: Nil for a clock that must be wrong. Revisions never go down, so they could not recover from it.
+    static func clockRevision(at time: Int64) -> UInt64? {
+        let startOf2026 = 1_767_225_600 * HistorySettings.second
+        guard time >= startOf2026 else { return nil }
+        let revision = UInt64((time - startOf2026) / (HistorySettings.second / 50_000))
+        return revision <= 90_000_000_000_000 ? revision : nil
+    }
 
     /// Replaces the open directory, which holds no member, and opens it again. After a crash it is still empty, or
     /// complete.
@@ -25,7 +35,7 @@ enum InitialRestore {
         if let archive = configuration.history.archiveDirectory, FileOperations.isDirectory(archive) {
             _ = try FileOperations.list(archive)
         }
-        let files = ArchiveSource(remote: nil, scratchPrefix: builder.scratch + "/files")
+        let files = ArchiveSource(scratchPrefix: builder.scratch + "/files")
         let archived = configuration.history.archiveDirectory.flatMap { Archive($0, source: files) }.map {
             TimelineEnds(of: $0)
         }
@@ -62,7 +72,15 @@ enum InitialRestore {
         var member = Restore(
             name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
             token: Restore.randomToken(), indexBump: TimelineEnds.bumpStep)
-        member.minRevision = max(minRevision, clockRevision)
+        let fromClock = clockRevision(at: WallClock.systemTime)
+        if fromClock == nil {
+            Logger(label: "auto-join").warning(
+                """
+                this host's clock is before 2026 or far in the future, so the restore ignores it, and may repeat the \
+                revisions of an earlier restore. Set the clock, and restart the clients of any earlier cluster
+                """)
+        }
+        member.minRevision = max(minRevision, fromClock ?? 0)
         member.marksCompacted = true
         member.isMembershipExplicit = true
         return member

@@ -1,0 +1,20 @@
+import Testing
+
+@testable import Server
+
+@Suite struct InitialRestoreTests {
+    private func revision(secondsAfter2026 seconds: Int64) -> UInt64? {
+        InitialRestore.clockRevision(at: (1_767_225_600 + seconds) * 1_000_000_000)
+    }
+
+    @Test func clockCountsFiftyThousandRevisionsASecond() {
+        #expect(revision(secondsAfter2026: 0) == 0)
+        #expect(revision(secondsAfter2026: 86_400) == 4_320_000_000)
+        #expect(revision(secondsAfter2026: 1_800_000_000) == 90_000_000_000_000)
+    }
+
+    @Test func clockThatMustBeWrongIsIgnored() {
+        #expect(revision(secondsAfter2026: -1) == nil && revision(secondsAfter2026: 1_800_000_001) == nil)
+        #expect(InitialRestore.clockRevision(at: .min) == nil && InitialRestore.clockRevision(at: .max) == nil)
+    }
+}
