@@ -119,7 +119,7 @@ let targets: [Target] = [
         [
             "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "SQLite", "Raft", "V2Store", "MVCC", "Auth",
             "Members",
-            "Codec", "History", "Primitives",
+            "Codec", "History", "Primitives", algorithms, deque,
         ]),
     module(
         "Storage/Repair",
@@ -208,7 +208,7 @@ let targets: [Target] = [
             "Replication", "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "StorageFiles",
             "RaftLog",
             "StateStore", "StateTransfer", "HistoryStore", "Repair", "Recovery", "Raft", "V2Store", "Members", "Codec",
-            "Primitives", "Auth", logging,
+            "Primitives", "Auth", "History", logging,
         ]
             + nio + ["CYAML", "CZlib", .product(name: "Crypto", package: "swift-crypto")]),
     // Tools and programs.

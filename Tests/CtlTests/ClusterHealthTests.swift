@@ -34,9 +34,11 @@ struct ClusterHealthTests {
             .map { "etclite_archive_\($0){destination=\"remote\"} \($1)\n" }.joined()
     }
 
+    /// The rules, with each `runbook_url` as Prometheus expands it if no base is set.
     private func rules() throws -> [String] {
         let text = try String(contentsOfFile: Self.root + "/tools/packaging/monitoring/alerts.yml", encoding: .utf8)
-        return Array(text.components(separatedBy: "- alert: ").dropFirst())
+        let expanded = text.replacing(/'\{\{ \$externalLabels\.runbook_base \}\}([^']+)'/) { String($0.output.1) }
+        return Array(expanded.components(separatedBy: "- alert: ").dropFirst())
     }
 
     @Test func everyAlertLinksToARunbookThatExists() throws {
@@ -56,6 +58,8 @@ struct ClusterHealthTests {
             .walPinned: "> \(Limit.pinnedBytes.whole >> 20) * 1024 * 1024\n",
             .connectionsHigh: "> \(Limit.shareOfConnections)\n", .clockOffset: "> \(Limit.clockSeconds.whole)\n",
             .certificateExpires: "< \(Limit.certificateDays.whole)\n",
+            .diskLow: "< \(Limit.shareOfVolume) and etclite_disk_free_bytes "
+                + "< \(Limit.freeBytes.whole >> 30) * 1024 * 1024 * 1024\n",
             .archiveFailing: "[\(Limit.archiveFailureSeconds.whole / 60)m]",
             .archiveBehind: "> \(Limit.archiveLagSeconds.whole) unless etclite_archive_lag_seconds "
                 + "<= \(Limit.archiveLagIntervals.whole) *",
@@ -92,10 +96,31 @@ struct ClusterHealthTests {
     }
 
     @Test func newArchiveIsNoProblemButOneWithAGapIs() {
-        let new = health(archive(["restorable": 0, "newest_index": 0]))
-        #expect(new.verdict == .healthy && new.text.contains("disks: possibly everything"))
+        let empty = archive(["restorable": 0, "newest_index": 0])
+        let new = health(empty + "etclite_history_oldest_index 0")
+        #expect(new.verdict == .healthy && new.text.contains("disks: all writes so far"))
+        #expect(health(empty + "etclite_history_oldest_index 90").verdict == .unknown, "restored data is not safe yet")
         #expect(health(archive(["restorable": 0])).problems.map(\.alert) == [.archiveNotRestorable])
         #expect(health(archive(["restorable": 0]), archive()).verdict == .healthy)
+    }
+
+    @Test func volumeIsLowOnlyIfItsShareAndItsBytesAre() {
+        func alerts(free: Int, of size: Int) -> [Problem.Alert] {
+            health("etclite_disk_free_bytes{volume=\"wal\"} \(free)\netclite_disk_size_bytes{volume=\"wal\"} \(size)")
+                .problems.map(\.alert)
+        }
+        #expect(alerts(free: 49, of: 1000) == [.diskLow] && alerts(free: 50, of: 1000) == [])
+        #expect(alerts(free: 10 << 30, of: 4 << 40) == [])
+    }
+
+    @Test func historyThatWasOnceCutShortIsNoProblem() {
+        #expect(health("etclite_history_limited_by_size 1").verdict == .healthy)
+    }
+
+    @Test(arguments: ["no_latest_timeline", "other_timeline"])
+    func rivalTimelineIsAProblemWithoutAnAutomaticReturn(reason: String) {
+        let page = archive() + "etclite_archive_restore_blocked{destination=\"remote\",reason=\"\(reason)\"} 1"
+        #expect(health(page).problems.map(\.alert) == [.archiveConflict])
     }
 
     @Test func laggingMemberIsReportedAndDoesNotLowerTheLoss() {
@@ -110,18 +135,24 @@ struct ClusterHealthTests {
     }
 
     @Test func returnIsPromisedOnlyAfterAListingWithoutAnObstacle() {
-        let enabled = archive() + "etclite_archive_return_enabled 1\n"
+        let enabled = archive() + "etclite_archive_return_enabled 1\netclite_archive_return_checked 1\n"
         let clear = enabled + "etclite_archive_return_blocked{reason=\"none\"} 0"
         #expect(health(enabled).verdict == .unknown)
         #expect(health(clear).verdict == .healthy && health(clear).text.contains("itself: yes"))
-        #expect(health(clear, archive()).text.contains("itself: no"))
+        let unchecked = clear.replacing("checked 1", with: "checked 0")
+        #expect(
+            health(clear, unchecked).verdict == .healthy && health(clear, unchecked).text.contains("itself: not known"))
+        #expect(health(unchecked, archive()).text.contains("itself: no;"))
         for reason in [
             "unreachable", "empty", "no_latest_timeline", "other_timeline", "gap", "two_histories",
+            "cold_storage", "invalid_flags", "cluster_state_existing", "listed_member_missing", "flags_differ",
             "of_a_later_release",
         ] {
             let blocked = health(enabled + "etclite_archive_return_blocked{reason=\"\(reason)\"} 1")
             #expect(blocked.problems.last?.alert == .returnBlocked && blocked.text.contains("itself: no, it would"))
-            #expect(blocked.text.contains("possibly everything") == ["empty", "gap", "two_histories"].contains(reason))
+            #expect(
+                blocked.text.contains("possibly everything")
+                    == ["empty", "gap", "two_histories", "cold_storage"].contains(reason))
         }
         let conflict = health(clear, enabled + "etclite_archive_return_blocked{reason=\"two_histories\"} 1")
         #expect(conflict.text.contains("possibly everything"), "one member has seen it")

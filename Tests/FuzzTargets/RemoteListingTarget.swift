@@ -17,7 +17,7 @@ extension FuzzTarget {
         },
         run: { input in
             let names = input.split(separator: UInt8(ascii: "\n")).map { String(decoding: $0, as: UTF8.self) }
-            let listing = RemoteListing(names: names)
+            let listing = RemoteListing(ArchiveListing(names: names))
             guard case .restore(let target) = listing.verdict else { return false }
             _ = listing.choice(of: target.timeline, at: listing.restorableEnds[target.timeline])
             return true

@@ -29,7 +29,7 @@ private final class CompressedArchive {
 
     func remote(adding extra: [String] = []) -> ArchiveSource {
         ArchiveSource(
-            remote: .init(names: (names + extra).map { $0 + ".age" }) { (name, target) throws(StorageError) in
+            RestoreCommandStore(names: (names + extra).map { $0 + ".age" }) { (name, target) throws(StorageError) in
                 self.fetched.append(name)
                 try FileOperations.copy(self.path + "/" + name, to: target)
             })
@@ -199,7 +199,7 @@ struct ArchiveLifeCycleTests {
         let archive = try CompressedArchive(ModelLog(clockSteps: [23: 30, 24: -30]))
         let young = ArchivingMember.segment(23, 24) + ".zst"
         let source = ArchiveSource(
-            remote: .init(names: archive.names) { (name, target) throws(StorageError) in
+            RestoreCommandStore(names: archive.names) { (name, target) throws(StorageError) in
                 if young.hasSuffix(name) { throw .failed("Input/output error") }
                 try FileOperations.copy(archive.path + "/" + name, to: target)
             })
@@ -268,7 +268,7 @@ struct ArchiveLifeCycleTests {
         let timeline = try #require(Archive.timeline(of: archive.path))
         let old = Timeline(cluster: ClusterID(7), number: timeline.number)
         let source = ArchiveSource(
-            remote: .init(names: archive.names.flatMap { ["\(timeline).\($0)", "\(old).\($0)"] }) {
+            RestoreCommandStore(names: archive.names.flatMap { ["\(timeline).\($0)", "\(old).\($0)"] }) {
                 (name, target) throws(StorageError) in
                 guard name.hasPrefix("\(timeline).") else { throw .failed("wrong key") }
                 try FileOperations.copy("\(archive.path)/\(name.dropFirst(timeline.description.count + 1))", to: target)

@@ -16,6 +16,10 @@ package struct ArchiverStatus: Equatable, Sendable {
         /// Whether it has a base snapshot, or the first entry, and all entries from there to `index`, and whether the
         /// history still has the later ones.
         package var isRestorable = false
+        /// Nil until it is known, and for the command, which cannot be listed.
+        package var outlook: RestoreOutlook?
+        /// Whether the remote has the `timeline` record of the present timeline.
+        package var hasTimelineRecord = false
         package var failures: UInt64 = 0
         /// When `failures` last grew.
         package var failureTime: Int64?
@@ -46,10 +50,12 @@ package struct ArchiverStatus: Equatable, Sendable {
     package var destinations: [Destination] = []
     /// Whether `--initial-restore` names the remote; nil without one.
     package var isReturnEnabled: Bool?
-    /// Nil without a remote, and until it is known.
-    package var returnOutlook: ReturnOutlook?
+    /// Nil unless `isReturnEnabled`, and while a member whose flags may decide is down or runs 1.2.
+    package var flagsOutlook: FlagsOutlook?
     /// The reason why a `forget` cannot remove the history yet, for an operator.
     package var forgettingObstacle: String?
 
     package init() {}
+
+    package var remote: Destination? { destinations.first { $0.name == "remote" } }
 }

@@ -14,19 +14,13 @@ package struct Archive: Sendable {
     /// Returns nil if the path is none of these. Opens no file.
     package init?(_ path: String, source: ArchiveSource = ArchiveSource()) {
         let path = DataDirectory(path: path).path
-        let all = (try? source.list(path)) ?? []
-        // One file of each timeline is enough, and the names are sorted.
-        var names = [String]()
-        var known = String?.none
-        for name in all where known.map(name.hasPrefix) != true {
-            names.append(name)
-            known = HistoryFile(name: name).map { $0.prefix.map { "\($0)." } ?? ($0.isBase ? "base-" : "log-") }
-        }
-        let timelines = names.filter { Timeline($0) != nil }.map { path + "/" + $0 }
-        let files = names.compactMap { HistoryFile(name: $0) ?? HistoryFile(extendedName: $0) }
+        guard let listing = try? source.list(path) else { return nil }
+        let names = listing.otherNames
+        let timelines = names.filter { Timeline($0) != nil }.sorted().map { path + "/" + $0 }
+        let prefixes = Set(listing.prefixes + names.compactMap { HistoryFile(extendedName: $0) }.map(\.prefix))
         let packed = names.compactMap(Self.timeline(packedIn:)).filter { !names.contains($0.description) }
-        let patterns = Set(files.compactMap(\.prefix) + packed).map { "\(path)/\($0).*" }.sorted()
-        directories = (files.contains { $0.prefix == nil } ? [path] : []) + timelines + patterns
+        let patterns = Set(prefixes.compactMap { $0 } + packed).map { "\(path)/\($0).*" }.sorted()
+        directories = (prefixes.contains(nil) ? [path] : []) + timelines + patterns
         guard !directories.isEmpty else { return nil }
         self.path = path
         self.source = source

@@ -260,8 +260,18 @@ package protocol HistoryExtent {
 }
 
 extension HistoryExtent {
+    /// Whether the timeline was lost before its first segment was archived, and has only the base snapshots that its
+    /// members made when they began. Later ones are hours apart.
+    package var endedBeforeFirstSegment: Bool {
+        guard let first = windows.first, let last = windows.last, windows.allSatisfy({ $0.start == $0.end }) else {
+            return false
+        }
+        return unreadable.isEmpty && Int128(last.end.time) - Int128(first.end.time) < 3600 * HistorySettings.second
+    }
+
     package var gaps: [HistoryDirectory.Gap] {
-        zip(windows, windows.dropFirst()).map { HistoryDirectory.Gap(start: $0.end, end: $1.start) }
+        guard !endedBeforeFirstSegment else { return [] }
+        return zip(windows, windows.dropFirst()).map { HistoryDirectory.Gap(start: $0.end, end: $1.start) }
     }
 
     /// The unreadable files whose names show that the history continues after the last window.

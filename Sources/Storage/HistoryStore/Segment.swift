@@ -182,15 +182,6 @@ package final class Segment {
         return (position, recorded.entry.term)
     }
 
-    /// Whether two overlapping segments have the same entry at their last common index. Logs that share an entry agree
-    /// up to it. The term alone would not do, because two copies of a cluster go on with the same terms.
-    func hasSameHistory(as other: Segment) throws(StorageError) -> Bool {
-        let index = min(header.end.index, other.header.end.index)
-        let ours = try position(at: index)
-        let theirs = try other.position(at: index)
-        return ours.term == theirs.term && ours.position.time == theirs.position.time
-    }
-
     /// The times of the entries after `start` and up to `end`, in order.
     func times(after start: UInt64, upTo end: UInt64, where condition: String = "1") throws(StorageError)
         -> [(index: UInt64, time: Int64)]

@@ -11,9 +11,10 @@ extension Archive {
         guard source.isRemote || access(path, R_OK) == 0 else {
             throw .failed("\(path): \(FileOperations.errorText(errno))")
         }
+        if source.isRemote { _ = try source.list(path) }
         if let archive = Archive(path, source: source) { return archive }
         if FileOperations.isDirectory(path) { _ = try source.list(path) }
-        guard source.rclone == nil else {
+        guard source.store.kind != .remote else {
             throw .rejected("\(path) lists no data. A wrong password or path looks the same, so check both")
         }
         guard !source.isRemote else {
@@ -37,15 +38,34 @@ extension Archive {
             let outline = try opened.outline()
             if outline.timeline?.description == timeline { return opened }
         }
-        let lines = directories.map { directory in
-            do {
-                let opened = try ArchivedTimeline(directory, source: source).outline()
-                let defect = opened.unreadable.last.map { "; \($0.error)" } ?? ""
-                return "  \(opened.timeline?.description ?? directory): \(opened.restorableText)\(defect)"
-            } catch { return "  \(Archive.timeline(of: directory)?.description ?? directory): \(error)" }
-        }
+        let lines = directories.map(describe).sorted { $0.end < $1.end }.map(\.line)
         let problem = timeline.map { "has no timeline \($0)" } ?? "has \(directories.count) timelines"
         throw .rejected("\(path) \(problem):\n\(lines.joined(separator: "\n"))\nChoose one of these with --timeline")
+    }
+
+    /// The timeline that the records of a remote show to have replaced all others, or that a person has chosen.
+    package var latest: RemoteListing.Target? {
+        if case .restore(let target)? = source.records?.verdict { target } else { nil }
+    }
+
+    /// Like `open`, but of several timelines takes the latest, if the records tell it.
+    ///
+    /// After a person has chosen an earlier moment there is no default, because the end of that timeline has the writes
+    /// that were to be discarded.
+    package func openLatest(unless timeline: String?) throws(StorageError) -> ArchivedTimeline {
+        try open(timeline: timeline ?? latest.flatMap { $0.index == nil ? $0.timeline.description : nil })
+    }
+
+    /// A line of the list of timelines, and the time of the timeline's last entry.
+    private func describe(_ directory: String) -> (line: String, end: Int64) {
+        let named = Archive.timeline(of: directory)
+        let mark = named != nil && named == latest?.timeline ? " (latest)" : ""
+        do {
+            let outline = try ArchivedTimeline(directory, source: source).outline()
+            let defect = outline.unreadable.last.map { "; \($0.error)" } ?? ""
+            let line = "  \(outline.timeline?.description ?? directory): \(outline.restorableText)\(defect)\(mark)"
+            return (line, outline.windows.last?.end.time ?? .min)
+        } catch { return ("  \(named?.description ?? directory): \(error)\(mark)", .min) }
     }
 }
 
@@ -57,6 +77,15 @@ extension ArchivedTimeline {
         }
     }
 
+    /// The extent with the times that can be read, for a message.
+    func describedOutline() throws(StorageError) -> any HistoryExtent {
+        if let outline = try? outline() { return outline }
+        return try outline(withTimes: false)
+    }
+
+    /// The advice for an archive with a gap. Only a command can have left the files on several hosts.
+    var remedyForGaps: [String] { isOnRemote ? [] : [HistoryDirectory.Gap.remedy] }
+
     /// Opens the files for a query. If they have a defect, it opens all, so that the query's error describes the whole
     /// archive.
     func open(for scope: StoreView.Scope, progress: ProgressReport?) throws(StorageError) -> HistoryDirectory {
@@ -67,7 +96,17 @@ extension ArchivedTimeline {
             case .changes(let start, let end): (start.map { [$0, end ?? .latest] } ?? [], false)
             }
         var ranges: [ClosedRange<UInt64>] = []
-        for moment in moments { for space in KeySpace.allCases { ranges.append(try range(around: moment, in: space)) } }
+        for moment in moments {
+            var spaces = KeySpace.allCases
+            // A store that never reaches a revision would have all later files fetched in search of it.
+            if case .revision(let revision) = moment, isOnRemote,
+                let end = try outline(withTimes: false).windows.last?.end
+            {
+                let reaching = spaces.filter { end.revision(of: $0) >= revision }
+                if !reaching.isEmpty { spaces = reaching }
+            }
+            for space in spaces { ranges.append(try range(around: moment, in: space)) }
+        }
         if let start = ranges.map(\.lowerBound).min(), let end = ranges.map(\.upperBound).max() {
             let part =
                 if withBases { try openFromBase(start...end, progress: progress) } else {
@@ -108,5 +147,7 @@ extension HistoryPosition {
     /// The index and the time, for an operator.
     package var label: String { time == 0 ? "index \(index)" : "index \(index) (\(timeLabel))" }
 
-    var timeLabel: String { time == 0 ? "the creation of the cluster" : TimeText.exact(time) }
+    var timeLabel: String {
+        time != 0 ? TimeText.exact(time) : revision == 0 ? "index \(index)" : "the creation of the cluster"
+    }
 }

@@ -30,23 +30,25 @@ package struct ArchiveRestore {
     private let unreadableTimelines: [String]
 
     /// - Parameters:
+    ///   - takesLatest: Whether a remote's latest timeline is the default; see `Archive.openLatest`.
     ///   - moment: Nil chooses the end of the archive.
     ///   - bump: Nil chooses one that leads well past every revision in the archive.
     package init(
-        _ path: String, source: ArchiveSource = ArchiveSource(), timeline: String? = nil, to moment: Moment? = nil,
+        _ path: String, source: ArchiveSource = ArchiveSource(), timeline: String? = nil, takesLatest: Bool = false,
+        to moment: Moment? = nil,
         in space: KeySpace = .v3, bump: UInt64? = nil
     )
         throws(StorageError)
     {
         let archive = try Archive.require(path, source: source)
-        let files = try archive.open(timeline: timeline)
+        let files = try takesLatest ? archive.openLatest(unless: timeline) : archive.open(timeline: timeline)
         let moment = moment ?? .latest
         let part = try files.open(files.range(around: moment, in: space), withBases: false)
-        let outline = try files.outline()
+        let outline = try files.outline(withTimes: false)
         guard let newest = outline.windows.last?.end, let timeline = outline.timeline else {
-            throw outline.rejection("no file of the archive is readable")
+            throw files.rejection("no file of the archive is readable")
         }
-        let target = try outline.position(at: moment, in: space, of: part.history)
+        let target = try files.position(at: moment, in: space, of: part.history)
         self.files = files
         self.timeline = timeline
         self.target = target
@@ -82,11 +84,12 @@ package struct ArchiveRestore {
     package var notices: [String] {
         var defects: [String]
         do throws(StorageError) {
-            let outline = try files.outline()
+            var outline = try files.outline(withTimes: false)
+            if outline.windows.count > 1 { outline = try files.describedOutline() }
             defects =
                 outline.unreadable.map { "not used: \($0.error)" }
                 + outline.gaps.map { "the archive has a gap: \($0.text)" }
-            if !outline.gaps.isEmpty { defects.append(HistoryDirectory.Gap.remedy) }
+            if !outline.gaps.isEmpty { defects += files.remedyForGaps }
         } catch { defects = [error.description] }
         return defects + files.ignoredFileNotices + unreadableTimelines + files.freshnessNotices
     }
@@ -95,7 +98,7 @@ package struct ArchiveRestore {
     @discardableResult
     package func openFiles(progress: ProgressReport? = nil) throws(StorageError) -> HistoryDirectory {
         let history = try files.openFromBase(target.index...target.index, progress: progress)
-        try files.outline().requireRestorable(target)
+        try files.requireRestorable(target)
         return history
     }
 
@@ -147,17 +150,19 @@ package struct ArchiveRestore {
     }
 }
 
-extension HistoryExtent {
+extension ArchivedTimeline {
     /// Resolves a moment to a state that can be restored.
     ///
     /// - Parameter history: The part around the moment.
     fileprivate func position(at moment: Moment, in space: KeySpace, of history: RecordedHistory) throws(StorageError)
         -> HistoryPosition
     {
+        let outline = try outline(withTimes: false)
         let position: HistoryPosition
         do throws(HistoryError) {
-            if case .index(let index) = moment { try windows.require(after: index, upTo: index) }
-            position = try history.position(at: history.index(at: moment, in: space, followedBy: sequel(of: history)))
+            if case .index(let index) = moment { try outline.windows.require(after: index, upTo: index) }
+            let sequel = outline.sequel(of: history)
+            position = try history.position(at: history.index(at: moment, in: space, followedBy: sequel))
         } catch {
             switch error {
             case .notRetained: throw rejection("the archive does not have the state at that moment")
@@ -171,17 +176,8 @@ extension HistoryExtent {
         return position
     }
 
-    private func sequel(of part: RecordedHistory) -> RecordedHistory.Sequel {
-        // Otherwise the file with the next entry has proved to be unusable.
-        guard let end = windows.last?.end, end.index == part.windows.last?.end.index else {
-            return .unreadable("the archive does not have the state at that moment")
-        }
-        return unreadableAfterEnd.isEmpty
-            ? .unknown : .unreadable("the archive continues after \(end.label), but those entries cannot be read")
-    }
-
     fileprivate func requireRestorable(_ position: HistoryPosition) throws(StorageError) {
-        guard restorable.contains(where: { $0.contains(position.index) }) else {
+        guard try outline(withTimes: false).restorable.contains(where: { $0.contains(position.index) }) else {
             throw rejection(
                 "\(position.label) cannot be restored, because no base snapshot is followed by all entries up to it")
         }
@@ -190,8 +186,28 @@ extension HistoryExtent {
 
     /// An error that says what the archive lacks, and what it can restore.
     fileprivate func rejection(_ problem: String) -> StorageError {
-        let facts =
-            gaps.map { "gap: \($0.text)" } + unreadable.map(\.error.description) + ["restorable: \(restorableText)"]
+        do {
+            return try describedOutline().rejection(
+                problem, unreadableStart: unreadableStart, remedyForGaps: remedyForGaps)
+        } catch { return error }
+    }
+}
+
+extension HistoryExtent {
+    fileprivate func sequel(of part: RecordedHistory) -> RecordedHistory.Sequel {
+        // Otherwise the file with the next entry has proved to be unusable.
+        guard let end = windows.last?.end, end.index == part.windows.last?.end.index else {
+            return .unreadable("the archive does not have the state at that moment")
+        }
+        return unreadableAfterEnd.isEmpty
+            ? .unknown : .unreadable("the archive continues after \(end.label), but those entries cannot be read")
+    }
+
+    fileprivate func rejection(_ problem: String, unreadableStart: StorageError?, remedyForGaps: [String])
+        -> StorageError
+    {
+        let errors = [unreadableStart].compactMap { $0 } + unreadable.map(\.error)
+        let facts = gaps.map { "gap: \($0.text)" } + errors.map(\.description) + ["restorable: \(restorableText)"]
         // A file that is too new or too large may be intact, so an earlier state would lose writes for no reason.
         if let newer = unreadable.map(\.error).first(where: \.isNewerFormat) {
             return .rejected("\(path): \(problem)\n  restorable with this release: \(restorableText)\n\(newer)")
@@ -204,7 +220,7 @@ extension HistoryExtent {
         let remedy =
             restorable.last.map { "Choose a restorable state, such as --to \($0.end.index), or \(fetch)" }
             ?? "To restore, \(fetch)"
-        let merge = gaps.isEmpty ? "" : "; " + HistoryDirectory.Gap.remedy
+        let merge = gaps.isEmpty ? "" : remedyForGaps.map { "; " + $0 }.joined()
         return .rejected("\(path): \(problem)\n" + facts.map { "  \($0)\n" }.joined() + remedy + merge)
     }
 }

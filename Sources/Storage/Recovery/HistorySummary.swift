@@ -13,11 +13,13 @@ package struct HistorySummary: Sendable {
     package private(set) var restorable: [RetainedWindow] = []
     package private(set) var bases: [HistoryPosition] = []
     package private(set) var segments = 0
-    package let bytes: Int
+    package private(set) var bytes: Int
     /// As the member last saw them.
     package let shortages: [HistoryShortage]
     /// The errors of unreadable files.
     package private(set) var problems: [String] = []
+    /// Whether the records of a remote show that this timeline has replaced the others.
+    package private(set) var isLatest = false
 
     init(
         summarizing path: String,
@@ -51,16 +53,24 @@ package struct HistorySummary: Sendable {
         restorable = restorable.map(extended)
     }
 
-    /// Summarizes each timeline. Most files are judged by their names.
+    /// Summarizes each timeline, in the order in which they end. Most files are judged by their names.
     package static func timelines(of archive: Archive, progress: ProgressReport? = nil) -> [HistorySummary] {
-        archive.directories.sorted().map { path in
+        let summaries = archive.directories.sorted().map { path in
             progress?("reading \(path)", 0, nil)
-            return HistorySummary(summarizing: path) { () throws(StorageError) in
+            var opened: ArchivedTimeline?
+            var summary = HistorySummary(summarizing: path) { () throws(StorageError) in
                 let timeline = try ArchivedTimeline(path, source: archive.source)
-                var bases: [HistoryPosition?] = []
-                for file in timeline.files where file.isBase { bases.append(try timeline.position(at: file.start)) }
-                return (try timeline.outline(), bases.compactMap { $0 }, timeline.files.count { !$0.isBase })
+                opened = timeline
+                // Leaves out the oldest files if they cannot be read.
+                _ = try timeline.outline()
+                let bases = try timeline.basePositions()
+                return (try timeline.outline(), bases, timeline.files.count { !$0.isBase })
             }
+            if archive.source.isRemote { summary.bytes = opened?.listedBytes ?? 0 }
+            if let error = opened?.unreadableStart { summary.problems.append(error.description) }
+            summary.isLatest = summary.timeline != nil && summary.timeline == archive.latest?.timeline
+            return summary
         }
+        return summaries.sorted { $0.windows.last?.end.time ?? .min < $1.windows.last?.end.time ?? .min }
     }
 }

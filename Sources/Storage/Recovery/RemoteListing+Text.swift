@@ -23,6 +23,15 @@ extension RemoteListing {
         }
     }
 
+    /// A warning that the last choice no longer counts; nil if it does, or has been carried out.
+    package func lapse(in remote: String) -> String? {
+        lapsedChoice.map { choice in
+            "the choice of timeline \(choice.timeline)\(choice.index.map { " at index \($0)" } ?? "") has lapsed, "
+                + "because \(remote) has changed since. If you still want that state, stop all members, and run: "
+                + Self.chooseCommand(remote, timeline: "\(choice.timeline)\(choice.index.map { " --to \($0)" } ?? "")")
+        }
+    }
+
     package static func chooseCommand(_ remote: String, timeline: String) -> String {
         "etcliteutl choose --archive-remote \(SafeText.shellQuoted(remote)) --timeline \(timeline)"
     }

@@ -28,12 +28,13 @@ package struct RestoreVerification: Sendable {
     private let since: Moment?
 
     /// - Parameters:
+    ///   - remote: The store of an archive that is not in a local directory.
     ///   - timeline: The timeline of an archive to test; nil tests all.
     ///   - since: Tests an archive only from the last base snapshot before this moment on; nil tests all of it.
     ///   - scratchParent: The directory in which to restore; nil uses `TMPDIR`.
     /// - Throws: If the test could not be made. Defects of the input are `problems`.
     package init(
-        _ path: String, remote: ArchiveSource.Remote? = nil, timeline: String? = nil, since: Moment? = nil,
+        _ path: String, remote: (any ArchiveStore)? = nil, timeline: String? = nil, since: Moment? = nil,
         scratchParent: String? = nil, progress: ProgressReport? = nil
     )
         throws(StorageError)
@@ -61,32 +62,40 @@ package struct RestoreVerification: Sendable {
         let archive: Archive
         do throws(StorageError) {
             archive = try Archive.require(
-                path, source: ArchiveSource(remote: remote, scratchPrefix: scratch.path + "/files"))
+                path, source: ArchiveSource(remote, scratchPrefix: scratch.path + "/files"))
         } catch .rejected(let text) where remote == nil {
             throw .rejected("\(path) is not an etclite data directory, and \(text)")
         }
         for directory in try timeline.map({ (id) throws(StorageError) in [try archive.open(timeline: id).path] })
             ?? archive.directories
         {
-            if timeline == nil, isSuperseded(directory, in: archive.source, names: remote?.names ?? []) {
+            if timeline == nil, isSuperseded(directory, in: archive) {
                 notices.append("\(directory) was not verified: it ended before --since, and another has replaced it")
                 continue
             }
             try verify(directory, from: archive.source, in: scratch.path, progress)
         }
+        guard let records = archive.source.records else { return }
+        if let latest = archive.latest, records.ends[latest.timeline, default: 0] == 0 {
+            problems.append("all files of the latest timeline, \(latest.timeline), are missing")
+        }
+        if let obstacle = records.obstacle(in: path) { notices.append("--initial-restore would wait: " + obstacle) }
+        if let lapse = records.lapse(in: path) { notices.append(lapse) }
     }
 
     /// Whether a timeline of `--archive-remote` ends before `since`, and a return would restore another.
     ///
     /// A lost cluster may leave a gap or half a file at its end. Nothing ever removes those, so they would fail every
     /// scheduled verification, and hold back the pruning that follows it.
-    private func isSuperseded(_ path: String, in source: ArchiveSource, names: [String]) -> Bool {
-        guard source.rclone != nil, case .time(let time)? = since,
-            case .restore(let latest) = RemoteListing(names: names).verdict,
-            let own = Archive.timeline(of: path), own != latest.timeline,
-            let outline = try? ArchivedTimeline(path, source: source).outline(), let end = outline.windows.last?.end
+    private func isSuperseded(_ path: String, in archive: Archive) -> Bool {
+        guard case .time(let time)? = since, let latest = archive.latest?.timeline,
+            let own = Archive.timeline(of: path), own != latest
         else { return false }
-        return end.time < time
+        let outline = try? ArchivedTimeline(path, source: archive.source).outline(withTimes: false)
+        if let end = outline?.windows.last?.end { return end.time < time }
+        // Its files may be in cold storage by now. It has ended before its successor began.
+        let start = try? archive.open(timeline: latest.description).outline().windows.first?.start.time
+        return start.map { $0 < time } ?? false
     }
 
     /// The first lack of scratch space. It makes sound files look unreadable, so no problem is reported then.
@@ -138,7 +147,11 @@ package struct RestoreVerification: Sendable {
         result.bases = history.bases.count
         for file in history.unreadable { report(file.error) }
         problems += history.gaps.map { "\(history.path) has a gap: \($0.text)" }
-        if !history.gaps.isEmpty { notices.append(HistoryDirectory.Gap.remedy) }
+        if !history.gaps.isEmpty { notices += timeline.remedyForGaps }
+        if history.windows.count > 1, history.endedBeforeFirstSegment {
+            notices.append("\(history.path) has only base snapshots, as when it was lost before its first segment")
+        }
+        if let error = timeline.unreadableStart, start <= timeline.files.first?.start ?? 0 { report(error) }
         notices += timeline.ignoredFileNotices + timeline.freshnessNotices
         checkFiles(of: history, progress)
         var replay = HistoryReplay(history: history, progress: progress)

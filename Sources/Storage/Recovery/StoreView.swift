@@ -45,26 +45,32 @@ package final class StoreView {
     package private(set) lazy var excludedPrefixes: [[UInt8]] = ExcludedPrefixes(value: exclusionState()?.value ?? [])
         .all
     private let timeline: String?
+    private let source: ArchiveSource
     /// Nil unless the view is of a data directory.
     private var freshness: Freshness?
-    /// Only for an archive that is the history of a data directory.
+    /// Only for an archive.
     private var archiveNotices: [String] = []
     private let store: RecordedStore
     private let isDiverged: Bool
 
     /// A backup is verified in full first.
     ///
+    /// - Parameter source: Reads an archive that is not in a local directory.
     /// - Parameter timeline: Selects one timeline of an archive that has several.
     /// - Parameter catalog: The catalog of an earlier view of the same data directory, which saves opening its closed
     ///   segments.
     package init(
-        _ path: String, timeline: String? = nil, scope: Scope = .everything, catalog: SegmentCatalog? = nil,
+        _ path: String, source: ArchiveSource = ArchiveSource(), timeline: String? = nil, scope: Scope = .everything,
+        catalog: SegmentCatalog? = nil,
         progress: ProgressReport? = nil
     ) throws(StorageError) {
         self.path = path
         self.timeline = timeline
+        self.source = source
         let directory = DataDirectory(path: path)
-        let archive = FileOperations.exists(directory.member) ? nil : Archive(path)
+        let archive =
+            source.isRemote
+            ? try Archive.require(path, source: source) : FileOperations.exists(directory.member) ? nil : Archive(path)
         kind = archive != nil ? .archive : FileOperations.isDirectory(path) ? .directory : .backup
         guard timeline == nil || kind == .archive else { throw .rejected("\(path) is not an archive; omit --timeline") }
         isRunning = kind == .directory && directory.lockHolder != .unlocked
@@ -75,16 +81,19 @@ package final class StoreView {
             return
         }
         if let archive {
-            let files = try archive.open(timeline: timeline)
-            archiveNotices = files.freshnessNotices
+            let files = try archive.openLatest(unless: timeline)
             store = try RecordedStore(archive: files.open(for: scope, progress: progress))
+            archiveNotices = files.freshnessNotices + [files.unreadableStart?.description].compactMap { $0 }
+            if timeline == nil, archive.directories.count > 1, let latest = archive.latest?.timeline {
+                archiveNotices.append("this is the latest timeline, \(latest); read an earlier one with --timeline")
+            }
             return
         }
         if HistoryFile.all(in: directory.history).isEmpty { _ = try ReadOnlyOpen.directory(path) }
         try directory.requireSupportedFormat()
-        let source = DirectorySource(directory)
-        freshness = source.freshness
-        store = try RecordedStore(directory, reader: source.reader, catalog: catalog, progress: progress)
+        let member = DirectorySource(directory)
+        freshness = member.freshness
+        store = try RecordedStore(directory, reader: member.reader, catalog: catalog, progress: progress)
     }
 
     /// The entries at the end of a directory's log that the view omits.
@@ -248,7 +257,7 @@ package final class StoreView {
         let key = ExcludedPrefixes.key
         do { return try state(of: key, in: .v3, at: lastIndex) } catch {
             do {
-                let view = try StoreView(path, timeline: timeline, scope: .keys(at: .index(lastIndex)))
+                let view = try StoreView(path, source: source, timeline: timeline, scope: .keys(at: .index(lastIndex)))
                 return try view.state(of: key, in: .v3, at: lastIndex)
             } catch {
                 let keys = KeySelection(.v3, KeyRange(key))

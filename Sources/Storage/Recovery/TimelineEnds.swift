@@ -22,7 +22,7 @@ package struct TimelineEnds {
         }
         for directory in directories {
             do throws(StorageError) {
-                let outline = try ArchivedTimeline(directory, source: archive.source).outline()
+                let outline = try ArchivedTimeline(directory, source: archive.source).outline(withTimes: false)
                 guard let end = outline.windows.last?.end else {
                     throw outline.unreadable.last?.error ?? .rejected("it has no files")
                 }

@@ -8,6 +8,13 @@ package struct Identity: Equatable, Sendable {
     /// A description of how the directory was created.
     package var origin: String
 
+    /// The origins of a member that was created without data. `etcliteutl replay` appends to an origin.
+    package static let bootstrapOrigin = "new cluster", joinedOrigin = "joined"
+
+    package var hasJoined: Bool { origin.hasPrefix(Self.joinedOrigin) }
+    /// Whether a restore, an import or a recorder has created the directory.
+    package var beganWithData: Bool { !hasJoined && !origin.hasPrefix(Self.bootstrapOrigin) }
+
     package init(member: MemberID, cluster: ClusterID, origin: String) {
         self.member = member
         self.cluster = cluster

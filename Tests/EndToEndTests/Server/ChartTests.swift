@@ -68,6 +68,13 @@ struct ChartTests {
         #expect(!text.contains("mark-new"))
     }
 
+    @Test(arguments: ["https://git.example.com/etclite", "https://git.example.com/etclite/"])
+    func runbookBasePrecedesThePathOfEachRunbook(base: String) throws {
+        let text = try render("prometheus", ["prometheus.rules=true", "prometheus.runbookBase=\(base)"])
+        let links = text.ranges(of: "runbook_url: 'https://git.example.com/etclite/docs/")
+        #expect(!links.isEmpty && links.count == text.ranges(of: "- alert: ").count)
+    }
+
     @Test func restorePathWinsOverTheRemote() throws {
         let text = try render("configmap", Self.bucket + ["restore.path=/tmp/backup.db"])
         #expect(text.contains(#"ETCD_INITIAL_RESTORE: "/tmp/backup.db""#) && !text.contains("s3:"))

@@ -167,9 +167,10 @@ struct MonitoringTests {
         }
     }
 
-    /// A rule with a misspelt series would never fire.
+    /// A rule with a misspelt series would never fire. The reasons are left out, because a healthy cluster has none.
     private static func ruleSeries() throws -> [String] {
-        let text = String(decoding: try Files.read(files + "/alerts.yml"), as: UTF8.self)
+        let rules = String(decoding: try Files.read(files + "/alerts.yml"), as: UTF8.self)
+        let text = rules.replacing(/\{reason=[^}]*\}/, with: "")
         return Set(text.matches(of: /(?:etcd|etclite|grpc_server|process)_[a-z_]+(?:\{[^}]*\})?/).map { String($0.0) })
             .sorted()
     }

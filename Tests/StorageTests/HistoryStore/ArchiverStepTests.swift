@@ -170,7 +170,8 @@ struct ArchiverStepTests {
         func restart(logEnd: UInt64, caughtUpAt index: UInt64, _ forgetting: Forgetting?) -> Shipper {
             let host = ArchiverHost(start: { _ in }, runCommand: { _, _, _ in }, report: { _ in })
             let shipper = Shipper(
-                .command("ship"), HistorySettings(), directory: directory, identity: identity, host: host)
+                ArchiveCommandStore(command: host.runCommand), HistorySettings(), directory: directory,
+                identity: identity, host: host)
             shipper.load(logEnd: logEnd, at: .zero)
             shipper.update(caughtUpAt: index, forgetting: forgetting)
             return shipper

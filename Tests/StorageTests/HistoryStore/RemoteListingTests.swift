@@ -6,6 +6,10 @@ import Testing
 
 @testable import HistoryStore
 
+extension RemoteListing {
+    fileprivate init(names: [String]) { self.init(ArchiveListing(names: names)) }
+}
+
 /// The rules of docs/architecture/remote-archive.md on names alone. Tests/Models/remote_archive.py has real members.
 @Suite struct RemoteListingTests {
     private let a = Timeline(cluster: ClusterID(0xAAAA_AAAA_AAAA), number: 1)
@@ -70,6 +74,29 @@ import Testing
         #expect(verdict(moment + [log(a, 91, 95)]) == .noLatestTimeline)
     }
 
+    @Test func choiceCountsAsLapsedOnlyUntilItsTimelineIsReplaced() {
+        let names = [log(a, 1, 90)]
+        let chosen = names + RemoteListing(names: names).choice(of: a, at: 70).map(\.name)
+        #expect(RemoteListing(names: chosen).lapsedChoice == nil)
+        #expect(RemoteListing(names: chosen + [log(a, 91, 91)]).lapsedChoice == .init(timeline: a, index: 70))
+        #expect(RemoteListing(names: chosen + twoTimelines).lapsedChoice == nil)
+    }
+
+    @Test func timelineThatHasGrownSinceItWasSeenIsNotSeenAgain() {
+        #expect(RemoteListing(names: [log(a, 1, 90)]).neverSeen(by: b) == [.seen(by: b, other: a, end: 90)])
+        #expect(RemoteListing(names: twoTimelines + [log(a, 91, 95)]).neverSeen(by: b) == [])
+    }
+
+    @Test func listingNoticesAFileThatAnotherLacks() {
+        let names = [log(a, 1, 9), base(a, 9), log(a, 10, 20), base(b, 22)]
+        let whole = ArchiveListing(names: names.reversed())
+        #expect(!whole.hasFiles(missingFrom: ArchiveListing(names: names)))
+        for name in names {
+            let part = ArchiveListing(names: names.filter { $0 != name })
+            #expect(whole.hasFiles(missingFrom: part) && !part.hasFiles(missingFrom: whole), "\(name)")
+        }
+    }
+
     @Test func simultaneousChoicesDecideNothing() {
         let choices = [a, b].flatMap { RemoteListing(names: twoTimelines).choice(of: $0, at: nil).map(\.name) }
         #expect(verdict(twoTimelines + choices) == .noLatestTimeline)
@@ -78,8 +105,7 @@ import Testing
     @Test func gapCountsUntilABaseFollowsIt() {
         let names = [log(a, 1, 10), log(a, 12, 20), log(a, 21, 30)]
         #expect(RemoteListing(names: names).restorableEnds[a] == 10)
-        #expect(RemoteListing(names: names).outlook(for: a) == .gap)
-        #expect(RemoteListing(names: names + [base(a, 15)]).outlook(for: a) == .clear)
+        #expect(RemoteListing(names: names + [base(a, 15)]).restorableEnds[a] == 30)
     }
 
     /// Later releases must read these names, and compute the same digest.

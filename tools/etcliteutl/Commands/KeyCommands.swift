@@ -37,7 +37,8 @@ struct ListCommand: ParsableCommand {
     @OptionGroup var common: CommonOptions
 
     func run() throws {
-        try target.files(common).read(KeyArgument(prefix ?? "", isPrefix: true), at: at) { view, keys, index in
+        try target.files(common).read(KeyArgument(target.argument(prefix) ?? "", isPrefix: true), at: at) {
+            view, keys, index in
             if let path = keys.subtree {
                 return try view.visitTree(path, at: index, recursive: recursive, hidden: hidden) {
                     print($0, $1, in: .v2)
@@ -71,7 +72,7 @@ struct GetCommand: ParsableCommand {
     @OptionGroup var target: KeySource
 
     @Argument(help: "The key to read.")
-    var key: String
+    var key: String?
 
     @Option(help: Moment.help("Read the key as it was at this moment"), transform: Moment.option)
     var at: Moment?
@@ -83,9 +84,11 @@ struct GetCommand: ParsableCommand {
 
     func validate() throws {
         if raw, common.json { throw ValidationError("give either --raw or -w json") }
+        _ = try target.key(key)
     }
 
     func run() throws {
+        let key = try target.key(key)
         try target.files(common).read(KeyArgument(key, isPrefix: false), at: at) { view, keys, index in
             guard let state = try view.state(of: keys.range.start, in: keys.space, at: index) else {
                 throw StorageError.rejected("\(key): key not found")
@@ -115,7 +118,7 @@ struct HistoryCommand: AsyncParsableCommand {
     @OptionGroup var target: KeySource
 
     @Argument(help: "The key.")
-    var key: String
+    var key: String?
 
     @Flag(help: "Show all v3 keys that begin with the key, or a v2 node and its descendants.")
     var prefix = false
@@ -147,12 +150,14 @@ struct HistoryCommand: AsyncParsableCommand {
 
     @OptionGroup var common: CommonOptions
 
+    func validate() throws { _ = try target.key(key) }
+
     func run() async throws {
         let filter: ChangeFilter
         do { filter = try ChangeFilter(actions: action, users: by, excluded: exclude) } catch {
             throw ValidationError("--action: \(error)")
         }
-        try await target.query(key, isPrefix: prefix, common).printHistory(
+        try await target.query(target.key(key), isPrefix: prefix, common).printHistory(
             since: since, until: until, filter: filter, limit: Int(clamping: limit), isBrief: brief)
     }
 }
@@ -180,7 +185,9 @@ struct DiffCommand: AsyncParsableCommand {
 
     @OptionGroup var common: CommonOptions
 
-    func run() async throws { try await target.query(prefix, common).printDifferences(from: from, to: to) }
+    func run() async throws {
+        try await target.query(target.argument(prefix), common).printDifferences(from: from, to: to)
+    }
 }
 
 struct UsageCommand: AsyncParsableCommand {
@@ -208,6 +215,6 @@ struct UsageCommand: AsyncParsableCommand {
 
     func run() async throws {
         guard depth > 0 else { throw ValidationError("--depth must be at least 1") }
-        try await target.query(prefix, common).printUsage(at: at, depth: depth)
+        try await target.query(target.argument(prefix), common).printUsage(at: at, depth: depth)
     }
 }

@@ -51,7 +51,7 @@ struct PruneCommand: ParsableCommand {
 
     func run() throws {
         let prefix = scratchDir.map { $0 + "/etclite" }
-        let source = ArchiveSource(remote: try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
+        let source = ArchiveSource(try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
         let archive = try Archive.require(archive ?? remote.path, source: source)
         var files: [String] = []
         var problems: [String] = []

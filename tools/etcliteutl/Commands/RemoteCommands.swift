@@ -19,12 +19,12 @@ struct MarkNewCommand: ParsableCommand {
 
     func run() throws {
         let rclone = Rclone(archiveRemote, isInteractive: true)
-        guard RemoteListing(names: try rclone.list().keys).isUnused else {
+        guard try RemoteListing(rclone.list(archiveRemote, CancellationToken())).isUnused else {
             throw StorageError.rejected(
                 "\(archiveRemote) is not empty. A cluster needs no mark to return from its data; to start empty, "
                     + "use another path")
         }
-        try rclone.add(.newArchive)
+        try rclone.add([.newArchive], scratchParent: nil)
         Output.print("marked \(archiveRemote) as new: a cluster may start empty while it has no data")
     }
 }
@@ -53,22 +53,29 @@ struct ChooseCommand: ParsableCommand {
 
     func run() throws {
         let rclone = Rclone(archiveRemote, isInteractive: true)
-        let sizes = try rclone.list()
-        let source = ArchiveSource(remote: rclone.files(sizes), scratchPrefix: scratchDir.map { $0 + "/etclite" })
-        let listing = RemoteListing(names: sizes.keys)
+        let source = ArchiveSource(rclone, scratchPrefix: scratchDir.map { $0 + "/etclite" })
+        let listing = try RemoteListing(source.list(archiveRemote))
         let plan = try ArchiveRestore(archiveRemote, source: source, timeline: timeline, to: until.to, in: until.space)
         // The restore does not count a timeline that has lost all its files.
         guard timeline != nil || listing.timelines == [plan.timeline] else {
             throw StorageError.rejected(
                 "\(archiveRemote) has lost the files of a timeline; to accept that, add --timeline \(plan.timeline)")
         }
-        for record in listing.choice(of: plan.timeline, at: until.to == nil ? nil : plan.target.index) {
-            try rclone.add(record)
-        }
+        let records = listing.choice(of: plan.timeline, at: until.to == nil ? nil : plan.target.index)
+        try rclone.add(records, scratchParent: scratchDir)
         let state = until.to == nil ? "at its end, which is now" : "at"
         Output.print("chose timeline \(plan.timeline) \(state) \(plan.target.label)")
         Output.print(
             "a cluster whose members are all empty restores that, unless \(until.to == nil ? "another" : "any") "
                 + "timeline grows first")
+    }
+}
+
+extension Rclone {
+    /// - Parameter scratchParent: Nil uses `TMPDIR`.
+    fileprivate func add(_ records: [RemoteRecord], scratchParent: String?) throws(StorageError) {
+        let scratch = try ScratchDirectory(prefix: scratchParent.map { $0 + "/etclite" })
+        defer { withExtendedLifetime(scratch) {} }
+        try add(records, scratch: scratch.path + "/record")
     }
 }

@@ -149,18 +149,13 @@ struct RestoreCommand: ParsableCommand {
         let member = try member()
         let builder = dryRun ? nil : try dataDir.map { try DirectoryBuilder($0) }
         let prefix = builder.map { $0.scratch + "/files" }
-        let source = ArchiveSource(remote: try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
-        var timeline = timeline
+        let source = ArchiveSource(try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
         // For several members the latest timeline is no default, because it changes when the first of them starts.
-        // Nor is it for an earlier moment, at which another timeline may have been the cluster's, or after a person has
-        // chosen such a moment, because the end of that timeline has the writes that were to be discarded.
-        if timeline == nil, until.to == nil, source.rclone != nil, member.otherMembers.isEmpty,
-            case .restore(let latest) = RemoteListing(names: try source.list(archive)).verdict, latest.index == nil
-        {
-            timeline = latest.timeline.description
-        }
+        // Nor is it for an earlier moment, at which another timeline may have been the cluster's.
         let plan = try ArchiveRestore(
-            archive, source: source, timeline: timeline, to: until.to, in: until.space, bump: bump)
+            archive, source: source, timeline: timeline, takesLatest: until.to == nil && member.otherMembers.isEmpty,
+            to: until.to, in: until.space, bump: bump)
+        if until.to == nil, let lapse = source.records?.lapse(in: archive) { Output.note(lapse) }
         try plan.requireSharedBump(for: member)
         let preview = RestorePreview(plan: plan, marksCompacted: markCompacted)
         if !common.json { Output.print(table: preview.table) }

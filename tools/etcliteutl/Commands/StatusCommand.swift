@@ -23,11 +23,25 @@ struct StatusCommand: ParsableCommand {
 
     @Argument(
         help: ArgumentHelp("A data directory, a backup or an archive, or several data directories.", valueName: "dir"))
-    var directories: [String]
+    var directories: [String] = []
+
+    @Option(help: RemoteOptions.help)
+    var archiveRemote: String?
 
     @OptionGroup var common: CommonOptions
 
+    func validate() throws {
+        try RemoteOptions.check(archiveRemote)
+        if archiveRemote == nil, directories.isEmpty { throw ValidationError("Missing expected argument '<dir> ...'") }
+        if archiveRemote != nil, !directories.isEmpty {
+            throw ValidationError("give either a directory or --archive-remote")
+        }
+    }
+
     func run() throws {
+        if let remote = archiveRemote {
+            return show(try Archive.require(remote, source: ArchiveSource(Rclone(remote, isInteractive: true))))
+        }
         guard directories.count == 1, let path = directories.first else { return try compare() }
         if let archive = Archive(path), !DataDirectory(path: path).isInitialised { return show(archive) }
         if FileOperations.exists(path), !FileOperations.isDirectory(path) { return try show(backup: path) }
@@ -68,11 +82,11 @@ struct StatusCommand: ParsableCommand {
         if common.json { return Output.print(json: ["archive": archive.path, "timelines": timelines.map(\.json)]) }
         Output.print("archive: \(archive.path)")
         for summary in timelines {
+            let name = (summary.timeline?.description ?? "unknown") + (summary.isLatest ? " (latest)" : "")
             Output.print("")
-            Output.print(
-                table: [("timeline", summary.timeline?.description ?? "unknown")]
-                    + summary.rows(restorable: "restore window"))
+            Output.print(table: [("timeline", name)] + summary.rows(restorable: "restore window"))
         }
+        if let obstacle = archive.source.records?.obstacle(in: archive.path) { Output.note(obstacle) }
     }
 
     private func rows(_ status: DirectoryStatus) -> [(String, String)] {

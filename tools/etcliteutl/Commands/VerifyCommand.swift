@@ -108,16 +108,8 @@ struct VerifyCommand: ParsableCommand {
             result.timelines.isEmpty
             ? ["backup": result.backup?.json(file: source, bytes: FileOperations.size(source) ?? 0)]
             : ["timelines": result.timelines.map(\.json)]
-        var notes = result.notices
-        var problems = result.problems
-        if let name = remote.archiveRemote, let files {
-            let listing = RemoteListing(names: files.names)
-            if case .restore(let latest) = listing.verdict, listing.ends[latest.timeline, default: 0] == 0 {
-                problems.append("all files of the latest timeline, \(latest.timeline), are missing")
-            }
-            if let obstacle = listing.obstacle(in: name) { notes.append("--initial-restore would wait: " + obstacle) }
-        }
-        var verdict = Verdict(details: details, notes: notes, problems: problems.map { ($0, nil) })
+        let problems = result.problems
+        var verdict = Verdict(details: details, notes: result.notices, problems: problems.map { ($0, nil) })
         verdict.rows = result.backup?.rows(file: source) ?? result.timelines.flatMap(\.rows)
         guard !problems.isEmpty else { return verdict }
         if result.hasNewerFormat {

@@ -7,7 +7,12 @@ import Presentation
 /// The arguments that select a data directory, a backup or an archive, and the store to read.
 struct KeySource: ParsableArguments {
     @Argument(help: "A data directory, a backup file or an archive.")
-    var source: String
+    var source: String?
+
+    @Option(
+        help: ArgumentHelp(
+            "Read this remote of rclone, such as s3:backups/prod, and give no <source>.", valueName: "remote"))
+    var archiveRemote: String?
 
     @Flag(name: .customLong("v2"), help: "Use the v2 keys, where a prefix names a directory.")
     var isV2 = false
@@ -23,11 +28,31 @@ struct KeySource: ParsableArguments {
 
     func validate() throws {
         if isV2, isV3 { throw ValidationError("give either --v2 or --v3") }
+        try RemoteOptions.check(archiveRemote)
+        guard source != nil || archiveRemote != nil else {
+            throw ValidationError("Missing expected argument '<source>'")
+        }
+    }
+
+    /// The argument that follows the source. With `--archive-remote`, it has taken the source's place.
+    ///
+    /// - Parameter second: The second positional argument.
+    func argument(_ second: String?) throws -> String? {
+        guard archiveRemote != nil else { return second }
+        guard second == nil else { throw ValidationError("give either a source or --archive-remote") }
+        return source
+    }
+
+    /// Like `argument`, for a command that needs one.
+    func key(_ second: String?) throws -> String {
+        guard let key = try argument(second) else { throw ValidationError("Missing expected argument '<key>'") }
+        return key
     }
 
     func files(_ common: CommonOptions) -> FileSource {
         FileSource(
-            source, timeline: timeline, space: isV2 ? .v2 : isV3 ? .v3 : nil, progress: common.progressReporter(),
+            archiveRemote ?? source ?? "", isRemote: archiveRemote != nil, timeline: timeline,
+            space: isV2 ? .v2 : isV3 ? .v3 : nil, progress: common.progressReporter(),
             errorLine: Output.standardError)
     }
 

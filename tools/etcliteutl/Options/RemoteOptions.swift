@@ -42,12 +42,9 @@ struct RemoteOptions: ParsableArguments {
         }
     }
 
-    /// Lists the archive; nil without the options.
-    func open(scratchPrefix: String?) throws -> ArchiveSource.Remote? {
-        if let archiveRemote {
-            let rclone = Rclone(archiveRemote, isInteractive: true)
-            return rclone.files(try rclone.list())
-        }
+    /// Nil without the options.
+    func open(scratchPrefix: String?) throws -> (any ArchiveStore)? {
+        if let archiveRemote { return Rclone(archiveRemote, isInteractive: true) }
         guard let restoreCommand, let listCommand else { return nil }
         let listing: Data
         do {
@@ -68,7 +65,7 @@ struct RemoteOptions: ParsableArguments {
         }
         let command = ArchiveCommand(restoreCommand, isInteractive: true)
         var isFailing = false
-        return ArchiveSource.Remote(names: names) { (name, path) throws(StorageError) in
+        return RestoreCommandStore(names: names) { (name, path) throws(StorageError) in
             // A command that is broken fails for several files before it is given up.
             let pauses = exchange(&isFailing, with: true) ? [0] : Self.pauses
             try Self.run(command, path: path, name: name, pauses: pauses)

@@ -82,7 +82,8 @@ final class FileHistory: HistorySource {
             // An archive was opened without its base snapshots, and may have none.
             let states =
                 try view().kind == .archive
-                ? StoreView(path, timeline: timeline, scope: .keys(at: .index(now.index))) : view()
+                ? StoreView(path, source: source.archive, timeline: timeline, scope: .keys(at: .index(now.index)))
+                : view()
             own = try states.state(of: key, in: .v3, at: now.index)
         } catch {
             if needsProof { throw rejection("the source has no readable state that shows the namespace kube-system") }

@@ -1,5 +1,6 @@
 import EtcdFormats
 import History
+import HistoryStore
 import OperatorText
 import Presentation
 import Recovery
@@ -9,17 +10,21 @@ import StorageFiles
 /// `etcliteutl`.
 package struct FileSource {
     let path: String
+    /// Shared by all views, so that a remote is listed once, and no file is fetched twice.
+    let archive: ArchiveSource
     let timeline: String?
     /// Nil chooses the store that has matching keys.
     let space: KeySpace?
     let progress: ProgressReport?
     private let errorLine: (String) -> Void
 
+    /// - Parameter isRemote: Whether `path` is a remote of rclone.
     package init(
-        _ path: String, timeline: String?, space: KeySpace?, progress: ProgressReport? = nil,
+        _ path: String, isRemote: Bool = false, timeline: String?, space: KeySpace?, progress: ProgressReport? = nil,
         errorLine: @escaping (String) -> Void
     ) {
         self.path = path
+        archive = ArchiveSource(isRemote ? Rclone(path, isInteractive: true) : nil)
         self.timeline = timeline
         self.space = space
         self.progress = progress
@@ -34,7 +39,7 @@ package struct FileSource {
             throw StorageError.rejected(
                 "\(path) is a snapshot of etcd; convert it with `etcliteutl restore` and then `etcliteutl backup`")
         }
-        let view = try StoreView(path, timeline: timeline, scope: scope, progress: progress)
+        let view = try StoreView(path, source: archive, timeline: timeline, scope: scope, progress: progress)
         let excluded = space == .v2 ? [] : view.excludedPrefixes.map { SafeText.escaped($0) }
         view.notices.forEach(note)
         if !excluded.isEmpty {

@@ -2,10 +2,12 @@ import Ctl
 import FoundationEssentials
 import GoCompat
 import History
+import HistoryStore
 import OperatorText
 import Presentation
 import ProcessSupport
 import Recovery
+import StorageFiles
 
 /// The past of one key store: the cluster's own history, or the files that `--source` names.
 ///
@@ -128,18 +130,25 @@ extension V3.Invocation {
         Flag(
             "source", kind: .string(),
             usage: "read the past from this data directory, backup or archive instead of the cluster"),
+        Flag("archive-remote", kind: .string(), usage: "like --source, for a remote of rclone such as s3:backups/prod"),
         Flag("timeline", kind: .string(), usage: "the timeline to read, if the archive in --source has several"),
         InspectCommands.progressFlag,
     ]
 
-    /// Nil without `--source`.
+    /// Nil without `--source` or `--archive-remote`.
     func fileSource() throws -> FileSource? {
-        guard flags.given.contains("source") else {
+        let given = ["source", "archive-remote"].filter(flags.given.contains)
+        guard let flag = given.first else {
             guard flags.given.contains("timeline") else { return nil }
             throw CommandError(usage: "--timeline selects within an archive; name one with --source")
         }
+        guard given.count == 1 else { throw CommandError(usage: "give either --source or --archive-remote") }
+        let path = flags.string(flag)
+        let problem = Rclone.problem(withRemote: path)
+        if flag != "source", let problem { throw CommandError(usage: problem) }
         return FileSource(
-            flags.string("source"), timeline: flags.given.contains("timeline") ? flags.string("timeline") : nil,
+            path, isRemote: flag != "source" || problem == nil && FileOperations.isAbsent(path),
+            timeline: flags.given.contains("timeline") ? flags.string("timeline") : nil,
             space: KeySpace.allCases.first { flags.bool($0.name) }, progress: ProgressPrinter.report,
             errorLine: console.errorLine)
     }

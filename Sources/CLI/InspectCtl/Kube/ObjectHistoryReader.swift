@@ -235,7 +235,7 @@ final class ObjectHistoryReader {
         let flags = invocation.flags
         let filters = keepingFilters && selection.object == nil ? ["namespace", "selector"] : []
         var words = ["etclitectl", "kube", verb] + arguments
-        for name in filters + ["source", "timeline", "etcd-prefix", "cacert", "cert", "key"]
+        for name in filters + ["source", "archive-remote", "timeline", "etcd-prefix", "cacert", "cert", "key"]
         where flags.given.contains(name) {
             words += ["--" + name, flags.string(name)]
         }

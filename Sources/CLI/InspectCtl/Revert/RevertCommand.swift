@@ -353,7 +353,7 @@ final class RevertCommand {
     }
 
     private func commandLine(to: UInt64, until: UInt64, _ options: [String]) -> String {
-        let named = ["source", "timeline", "etcd-prefix"].filter(flags.given.contains).flatMap {
+        let named = ["source", "archive-remote", "timeline", "etcd-prefix"].filter(flags.given.contains).flatMap {
             ["--" + $0, flags.string($0)]
         }
         let endpoints = pass.cluster.client.endpoints.map(\.text).joined(separator: ",")

@@ -1,3 +1,4 @@
+import History
 import InspectProto
 
 /// The metrics of one member about one destination of its archive.
@@ -12,10 +13,13 @@ struct ArchiveReading {
 
     var flag: String { "--archive-" + destination }
     var lag: Double { self["lag_seconds"] ?? .infinity }
-    /// The metric follows what the member has uploaded, and the listing of a remote may show that some of it is gone.
-    var isRestorable: Bool {
-        self["restorable"] == 1 && !(destination == "remote" && ["empty", "gap"].contains(member.returnOutlook))
+    /// The result of the member's last listing. Release 1.2 reports that only for a remote, and as an obstacle to a return.
+    var outlook: RestoreOutlook? {
+        let own = member.metrics.samples("etclite_archive_restore_blocked").first { $0["destination"] == destination }
+        return (own?["reason"] ?? (destination == "remote" ? member.returnOutlook : nil)).flatMap(RestoreOutlook.init)
     }
+    /// The metric follows what the member has delivered, and a listing may show that some of it is gone or out of reach.
+    var isRestorable: Bool { self["restorable"] == 1 && ![.empty, .gap, .coldStorage].contains(outlook) }
     /// False during the first interval of a new archive.
     var hasEntries: Bool { self["newest_index"] ?? 0 > 0 }
 
@@ -29,6 +33,16 @@ struct ArchiveReading {
         } else if self["failures_total"] ?? 0 > 0, !hasEntries {
             found.append(Problem(.archiveFailing, "\(flag) of \(name) has only failed so far; its log says why"))
         }
+        if outlook == .noLatestTimeline {
+            found.append(
+                Problem(
+                    .archiveConflict,
+                    "\(flag) has another timeline, which this cluster does not continue. If it was started empty by "
+                        + "accident, its earlier data is there"))
+        } else if outlook == .otherTimeline {
+            found.append(
+                Problem(.archiveConflict, "a restore from \(flag) would give another state than this cluster's"))
+        }
         let interval = self["interval_seconds"] ?? 0
         if lag > max(Problem.Limit.archiveLagSeconds, Problem.Limit.archiveLagIntervals * interval) {
             found.append(Problem(.archiveBehind, "\(flag) of \(name) is \(lag.timeText) behind"))
@@ -40,6 +54,9 @@ struct ArchiveReading {
 extension MemberReading {
     /// Whether `--initial-restore` names the remote archive, from which the cluster then returns by itself.
     var isReturnEnabled: Bool { metrics["etclite_archive_return_enabled"] == 1 }
+
+    /// Whether the member has compared the flags that a return depends on. Release 1.2 does not.
+    var hasCheckedFlags: Bool { metrics["etclite_archive_return_checked"] == 1 }
 
     /// `none`, or the reason that would block that return. Nil until the member has checked the archive.
     var returnOutlook: String? { metrics.samples("etclite_archive_return_blocked").first?["reason"] }
@@ -54,6 +71,11 @@ extension MemberReading {
         case "other_timeline": "return with another timeline or an earlier moment"
         case "gap": "wait, because the archive has a gap"
         case "two_histories": "wait, because two copies of the cluster have written to the archive"
+        case "cold_storage": "wait, because files that it needs are in cold storage"
+        case "invalid_flags": "wait, because a member's flags do not let it return; its log says which"
+        case "cluster_state_existing": "wait, because its first member has --initial-cluster-state existing"
+        case "listed_member_missing": "wait for a member that --initial-cluster names, and the cluster does not have"
+        case "flags_differ": "wait, because the members' flags differ; their logs say which"
         case let reason?: "wait (\(reason))"
         }
     }

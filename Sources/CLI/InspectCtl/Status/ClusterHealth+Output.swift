@@ -35,6 +35,7 @@ extension ClusterHealth {
                 + (archive.lag > 0
                     ? "is at least \(archive.lag.timeText) behind" : "has all that its member has applied")
         }
+        if awaitsFirstUpload, problems.isEmpty { return "all writes so far, until the archive gets its first file" }
         if !archives.isEmpty { return "possibly everything, because the archive cannot restore the latest changes" }
         guard !readings.isEmpty else { return "not known" }
         return "everything since your last backup, because no archive was seen"
@@ -42,11 +43,17 @@ extension ClusterHealth {
 
     /// Whether the cluster would then return by itself with its latest state; nil if that is not known.
     private var selfReturn: (isExpected: Bool?, text: String) {
-        guard readings.allSatisfy(\.isReturnEnabled) else {
+        let enabled = readings.filter(\.isReturnEnabled)
+        if let obstacle = enabled.compactMap(\.returnObstacle).first { return (false, "no, it would " + obstacle) }
+        // The members decide, with the code of a start. One that no --initial-cluster names needs no flag.
+        let isChecked = !enabled.isEmpty && enabled.allSatisfy(\.hasCheckedFlags)
+        guard isChecked || enabled.count == readings.count else {
             return (false, "no; that needs an --initial-restore that names --archive-remote on every member")
         }
-        if let obstacle = readings.compactMap(\.returnObstacle).first { return (false, "no, it would " + obstacle) }
-        guard readings.contains(where: { $0.returnOutlook != nil }) else { return (nil, "not known") }
+        guard enabled.contains(where: { $0.returnOutlook != nil }) else { return (nil, "not known") }
+        guard isChecked else {
+            return (nil, "not known, because a member that is down or runs 1.2 cannot tell its flags")
+        }
         return (true, "yes, as far as the last listing of the archive shows")
     }
 

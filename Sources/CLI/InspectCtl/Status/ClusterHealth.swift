@@ -61,8 +61,19 @@ struct ClusterHealth {
     private mutating func examineArchives() {
         // A new archive gets its first entries only after an interval. If they stay away, it is reported as behind.
         for archive in archives
-        where archive.hasEntries && !restorableArchives.contains(where: { $0.flag == archive.flag }) {
-            add(Problem(.archiveNotRestorable, "\(archive.flag) cannot restore the latest changes"))
+        where (archive.hasEntries || archive.outlook == .coldStorage)
+            && !restorableArchives.contains(where: { $0.flag == archive.flag })
+        {
+            let cause =
+                switch archive.outlook {
+                case .twoHistories: ", because two copies of the cluster have written to it"
+                case .coldStorage: " until its files are retrieved from cold storage"
+                default: ""
+                }
+            add(Problem(.archiveNotRestorable, "\(archive.flag) cannot restore the latest changes\(cause)"))
+        }
+        if problems.isEmpty, awaitsFirstUpload, !isNew {
+            unseen.append("whether the archive works, because its first base snapshot is still on its way; try again")
         }
         for obstacle in readings.filter(\.isReturnEnabled).compactMap(\.returnObstacle) {
             add(Problem(.returnBlocked, "after a loss of all disks, the cluster would \(obstacle)"))
@@ -165,11 +176,19 @@ struct ClusterHealth {
     var archives: [ArchiveReading] { readings.flatMap(\.archives) }
     var serving: [Member] { members.filter { $0.state == .serving } }
 
-    /// Two histories in the remote concern all members, also those whose listing does not show them yet.
+    /// Two histories in an archive concern all members, also those whose listing does not show them yet.
     var restorableArchives: [ArchiveReading] {
-        let hasTwoHistories = readings.contains { $0.returnOutlook == "two_histories" }
-        return archives.filter { $0.isRestorable && !(hasTwoHistories && $0.destination == "remote") }
+        let spoiled = archives.filter { $0.outlook == .twoHistories }.map(\.destination)
+        return archives.filter { $0.isRestorable && !spoiled.contains($0.destination) }
     }
+
+    /// True from the start of a timeline, or of an archive, until a file has arrived there.
+    var awaitsFirstUpload: Bool {
+        !archives.isEmpty && restorableArchives.isEmpty && !archives.contains(where: \.hasEntries)
+    }
+
+    /// Whether the history reaches back to the first entry, so that the archive needs no base snapshot.
+    var isNew: Bool { readings.contains { $0.metrics.samples("etclite_history_oldest_index").first?.value == 0 } }
 
     /// True in the first seconds of a cluster that is to return from its remote archive.
     var awaitsListing: Bool {

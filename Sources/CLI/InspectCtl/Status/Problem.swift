@@ -10,6 +10,7 @@ struct Problem: Equatable {
         case peerDisconnected = "PeerDisconnected"
         case applyBehind = "ApplyBehind"
         case spaceLow = "SpaceLow"
+        case diskLow = "DiskLow"
         case writesStalled = "WritesStalled"
         case alarm = "Alarm"
         case corruptionFound = "CorruptionFound"
@@ -20,9 +21,9 @@ struct Problem: Equatable {
         case archiveBehind = "ArchiveBehind"
         case archiveFailing = "ArchiveFailing"
         case archiveNotRestorable = "ArchiveNotRestorable"
+        case archiveConflict = "ArchiveConflict"
         case returnBlocked = "ReturnBlocked"
         case clockOffset = "ClockOffset"
-        case historyShort = "HistoryShort"
         case noBaseSnapshot = "NoBaseSnapshot"
 
         var name: String { "Etclite" + rawValue }
@@ -32,16 +33,18 @@ struct Problem: Equatable {
             case .memberDown, .noLeader, .peerDisconnected: "docs/runbooks/member-down.md"
             case .applyBehind, .connectionsHigh: "docs/runbooks/slow-cluster.md"
             case .spaceLow: "docs/runbooks/who-fills-the-database.md"
+            case .diskLow: "docs/runbooks/full-disk.md"
             case .writesStalled: "docs/runbooks/out-of-service.md"
             case .alarm: "docs/runbooks/nospace-alarm.md"
             case .corruptionFound: "docs/runbooks/bad-disk.md"
             case .unusedData: "docs/recovery.md#the-scrub"
             case .walPinned: "docs/runbooks/growing-wal.md"
             case .certificateExpires: "docs/operations.md#rotate-certificates"
-            case .archiveBehind, .archiveFailing, .archiveNotRestorable: "docs/runbooks/failing-archive.md"
+            case .archiveBehind, .archiveFailing, .archiveNotRestorable, .archiveConflict:
+                "docs/runbooks/failing-archive.md"
             case .returnBlocked: "docs/runbooks/cluster-waits-for-its-archive.md"
             case .clockOffset: "docs/runbooks/wrong-clock.md"
-            case .historyShort, .noBaseSnapshot: "docs/history.md#retention"
+            case .noBaseSnapshot: "docs/history.md#retention"
             }
         }
     }
@@ -50,6 +53,9 @@ struct Problem: Equatable {
     enum Limit {
         static let unappliedEntries = 5000.0
         static let shareOfQuota = 0.8
+        /// A volume is low on space if both of these are more than it has free.
+        static let shareOfVolume = 0.05
+        static let freeBytes = 10.0 * 1024 * 1024 * 1024
         static let pinnedBytes = 256.0 * 1024 * 1024
         static let shareOfConnections = 0.9
         static let certificateDays = 14.0
@@ -89,6 +95,13 @@ extension MemberReading {
         report(
             .spaceLow, if: used > Problem.Limit.shareOfQuota,
             "has little space: its store takes \((used * 100).whole) % of \(GoFormat.size(quota.whole))")
+        for (free, size) in zip(metrics.samples("etclite_disk_free_bytes"), metrics.samples("etclite_disk_size_bytes"))
+        {
+            report(
+                .diskLow, if: free.value < min(size.value * Problem.Limit.shareOfVolume, Problem.Limit.freeBytes),
+                "has little disk space: its \(free["volume"] == "wal" ? "--wal-dir" : "data directory")'s volume has "
+                    + "\(GoFormat.size(free.value.whole)) of \(GoFormat.size(size.value.whole)) free")
+        }
         report(
             .corruptionFound, if: metrics["etclite_corrupt_files_kept"] + metrics["etclite_scrub_log_corrupt"] > 0,
             "has found corrupt files")
@@ -109,9 +122,6 @@ extension MemberReading {
                 .clockOffset, if: abs(offset.value) > Problem.Limit.clockSeconds,
                 "has a clock that differs from the cluster's time by \(abs(offset.value).timeText)")
         }
-        report(
-            .historyShort, if: metrics["etclite_history_limited_by_size"] == 1,
-            "has too little space for the history of its whole retention")
         report(
             .noBaseSnapshot, if: metrics["etclite_history_base_needed_bytes"] > 0,
             "has too little space for a base snapshot")

@@ -39,7 +39,9 @@ enum StatusCommand {
         let lastStart = ContinuousClock.now + round
         var health = await examine(client, authorization, round: round)
         // Otherwise a check that directly follows an installation would fail.
-        while health.awaitsListing, ContinuousClock.now + retryDelay < lastStart {
+        while health.awaitsListing || health.awaitsFirstUpload && !health.isNew,
+            ContinuousClock.now + retryDelay < lastStart
+        {
             try await Task.sleep(for: retryDelay)
             health = await examine(client, authorization, round: round / 2)
         }

@@ -74,6 +74,8 @@ package struct ReplicaCounters: Sendable {
     package var pinnedWALBytes = (log: 0, tree: 0)
     /// Whether the files from before a healing are still kept.
     package var hasCorruptFiles = false
+    /// The space in bytes on the volume of the data directory, `data`, and on that of `--wal-dir`, `wal`.
+    package var volumes: [(name: String, free: Int, size: Int)] = []
     package var mvcc = MVCCMetrics()
 
     package init() {}

@@ -19,16 +19,28 @@ package struct HistoryMetrics {
         )
         if let window = status.window { writeHistory(window, into: &page) }
         if !status.destinations.isEmpty { writeArchive(into: &page) }
-        if let isEnabled = status.isReturnEnabled {
-            page.writeMetric(
-                "etclite_archive_return_enabled", .gauge, isEnabled ? "1" : "0",
-                help: "Whether --initial-restore names the remote archive (1) or not (0).")
-        }
-        if let outlook = status.returnOutlook {
-            page.writeMetric(
-                "etclite_archive_return_blocked", .gauge, [("reason", outlook.rawValue, outlook == .clear ? "0" : "1")],
-                help: "Whether something keeps this cluster from returning from its remote archive (1) or not (0).")
-        }
+        if let isEnabled = status.isReturnEnabled { writeReturn(isEnabled: isEnabled, into: &page) }
+    }
+
+    private func writeReturn(isEnabled: Bool, into page: inout ByteBuffer) {
+        page.writeMetric(
+            "etclite_archive_return_enabled", .gauge, isEnabled ? "1" : "0",
+            help: "Whether --initial-restore names the remote archive (1) or not (0).")
+        page.writeMetric(
+            "etclite_archive_return_checked", .gauge, status.flagsOutlook == nil ? "0" : "1",
+            help: "Whether this member has compared the flags of all members that a return needs (1) or not (0).")
+        let reason =
+            switch status.flagsOutlook {
+            case nil, .clear: status.remote?.outlook?.rawValue
+            // The members that have that archive report on it.
+            case .otherArchive: String?.none
+            case let obstacle?: obstacle.rawValue
+            }
+        guard let reason else { return }
+        page.writeMetric(
+            "etclite_archive_return_blocked", .gauge,
+            [("reason", reason, reason == RestoreOutlook.clear.rawValue ? "0" : "1")],
+            help: "Whether something keeps this cluster from returning from its remote archive (1) or not (0).")
     }
 
     private func seconds(_ nanoseconds: Int64) -> String { "\(Double(nanoseconds / 1_000_000) / 1000)" }
@@ -108,5 +120,17 @@ package struct HistoryMetrics {
             seconds(status.archiveInterval)
         }
         write("gaps_total", .counter, help: "Number of gaps in what this member has archived.") { "\($0.gaps)" }
+        let outlooks = status.destinations.compactMap { store in store.outlook.map { (store.name, $0) } }
+        guard !outlooks.isEmpty else { return }
+        let name = "etclite_archive_restore_blocked"
+        page.writeMetricHeader(
+            name, .gauge,
+            help:
+                "Whether the last listing shows that a restore would fail, ask for a choice or give another state (1) or not (0)."
+        )
+        for (destination, outlook) in outlooks {
+            page.writeString(
+                "\(name){destination=\"\(destination)\",reason=\"\(outlook.rawValue)\"} \(outlook == .clear ? 0 : 1)\n")
+        }
     }
 }

@@ -118,6 +118,7 @@ final class PrometheusHandler {
         var page = ByteBuffer()
         writeServer(into: &page)
         writeDisk(into: &page)
+        writeVolumes(into: &page)
         writeRequests(into: &page)
         writePeers(into: &page)
         writeConnections(into: &page)
@@ -441,6 +442,16 @@ final class PrometheusHandler {
             "process_start_time_seconds", .gauge,
             help: "Time at which the member started, in seconds since 1970-01-01 UTC.")
         page.writeString("process_start_time_seconds \(Double(replica.status.startTime) / 1e9)\n")
+    }
+
+    private func writeVolumes(into page: inout ByteBuffer) {
+        guard let volumes = replica?.counters.volumes, !volumes.isEmpty else { return }
+        page.writeMetric(
+            "etclite_disk_free_bytes", .gauge, volumes.map { ("volume", $0.name, "\($0.free)") },
+            help: "Space that this member can still use on the volume, in bytes.")
+        page.writeMetric(
+            "etclite_disk_size_bytes", .gauge, volumes.map { ("volume", $0.name, "\($0.size)") },
+            help: "Size of the volume, in bytes.")
     }
 
     /// The metrics of the scrub and of healing.

@@ -14,8 +14,11 @@ final class DirectorySurvey: Sendable {
         let volumeBytes: Int?
         /// Whether the files from before a healing are still kept.
         let hasCorruptFiles: Bool
+        /// See `ReplicaCounters.volumes`.
+        private(set) var volumes: [(name: String, free: Int, size: Int)] = []
 
-        fileprivate init(_ directory: DataDirectory) {
+        /// - Parameter walDirectory: Nil if the log is in the data directory.
+        fileprivate init(_ directory: DataDirectory, walDirectory: String?) {
             stateBytes = FileOperations.size(directory.stateDatabase) ?? 0
             stateWALBytes = FileOperations.size(directory.stateDatabase + "-wal") ?? 0
             let copies = FileOperations.names(in: directory.transfer).map { directory.transfer + "/" + $0 }
@@ -23,17 +26,25 @@ final class DirectorySurvey: Sendable {
             freeBytes = FileOperations.freeBytes(directory.member)
             volumeBytes = FileOperations.volumeBytes(directory.member)
             hasCorruptFiles = FileOperations.exists(CorruptionMarker(in: directory).keptPath)
+            if let freeBytes, let volumeBytes { volumes.append(("data", freeBytes, volumeBytes)) }
+            if let walDirectory, let free = FileOperations.freeBytes(walDirectory),
+                let size = FileOperations.volumeBytes(walDirectory)
+            {
+                volumes.append(("wal", free, size))
+            }
         }
     }
 
     private let path: String
+    private let walDirectory: String?
     private let facts: Mutex<Facts>
     private let isRefreshing = Atomic<Bool>(false)
 
     /// Blocks for the first survey.
     init(_ directory: DataDirectory) {
         path = directory.path
-        facts = Mutex(Facts(directory))
+        walDirectory = directory.logDirectory == directory.member ? nil : directory.logDirectory
+        facts = Mutex(Facts(directory, walDirectory: walDirectory))
     }
 
     var latest: Facts { facts.withLock { $0 } }
@@ -50,7 +61,7 @@ final class DirectorySurvey: Sendable {
                 try? wasShortOfSpace
                     ? MarkerFile.noSpace.create(in: directory) : MarkerFile.noSpace.remove(in: directory)
             }
-            let found = Facts(directory)
+            let found = Facts(directory, walDirectory: walDirectory)
             facts.withLock { $0 = found }
             isRefreshing.store(false, ordering: .relaxed)
         }

@@ -38,7 +38,7 @@ struct OpenedStores: @unchecked Sendable {
             // The flag has nothing to act on now, and must not split the cluster at the next start.
             if configuration.forcesNewCluster { try MarkerFile.forced.create(in: directory) }
             try directory.prepareNewLog()
-            let origin = configuration.isJoining ? "joined" : "new cluster"
+            let origin = configuration.isJoining ? Identity.joinedOrigin : Identity.bootstrapOrigin
             let identity = Identity(member: configuration.member, cluster: configuration.cluster, origin: origin)
             if configuration.isJoining {
                 try LogStore.join(directory.log, identity: identity)
@@ -87,10 +87,13 @@ struct OpenedStores: @unchecked Sendable {
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes, leases: stateWriter.takeLeases())
         stateMachine.maxResponseBytes = configuration.maxResponseBytes
         stateMachine.largeDeletionLimit = LargeDeletionLimit(ApplyWorker.largeDeletionLimit) { WallClock.monotonic }
+        // Only a restore skips revisions, and a member that joins gets that range with its snapshot.
+        let beganWithData = isForcing || !stateMachine.skippedRevisions.isEmpty
         let archiveWorker =
             history.isRecording
             ? ArchiveWorker(
-                directory, history, identity: log.identity, logEnd: log.tail.position.index, fileLock: fileLock,
+                directory, history, identity: log.identity, logEnd: log.tail.position.index,
+                beganWithData: beganWithData, fileLock: fileLock,
                 logEvent: logEvent) : nil
         stateMachine.isRecording = history.isRecording
         stateWriter.history = archiveWorker?.writer

@@ -19,6 +19,8 @@ package final class ReplicaService: @unchecked Sendable {
     let network: PeerConnections
     /// Nil until the first connection loop is linked.
     private var links: ReplicaLinks?
+    /// See `ArchiverStatus.flagsOutlook`.
+    package var flagsOutlook: FlagsOutlook?
 
     private init(
         loop: any EventLoop, replica: Replica, files: DirectoryFiles, queues: WorkerQueues, network: PeerConnections
@@ -166,20 +168,23 @@ package final class ReplicaService: @unchecked Sendable {
             counters.mvcc.transactions += reads.transactions
         }
         counters.mvcc.compactedRows = threads?.flushWorker.compactionReport.deletedRows ?? 0
-        counters.hasCorruptFiles = files.survey.latest.hasCorruptFiles
+        let survey = files.survey.latest
+        counters.hasCorruptFiles = survey.hasCorruptFiles
+        counters.volumes = survey.volumes
         return ReplicaStatistics(
             counters: counters, store: replica.statistics.store, peers: network.records, followers: network.followers,
             appendCounts: network.appendCounts, archiver: archiverStatus)
     }
 
-    /// Whether `--archive-remote` has received a base snapshot from this member, and so the records of its timeline.
+    /// Whether `--archive-remote` has received a base snapshot from this member, and the records of its timeline.
     package var hasUploadedBase: Bool {
-        archiverStatus.destinations.contains { $0.name == "remote" && $0.baseIndex > 0 }
+        archiverStatus.remote.map { $0.baseIndex > 0 && $0.hasTimelineRecord } ?? false
     }
 
     private var archiverStatus: ArchiverStatus {
         var status = files.archiveWorker?.status ?? ArchiverStatus()
         status.backupTime = [status.backupTime, files.backupTime].compactMap { $0 }.max()
+        status.flagsOutlook = flagsOutlook
         return status
     }
 

@@ -54,13 +54,15 @@ package final class ArchiveWorker: @unchecked Sendable {
 
     /// The time that a shutdown waits for the archive.
     private static let drainNanoseconds = 5 * HistorySettings.second
+    /// The further time for the listing that precedes the first upload. Kubernetes kills a Pod after 30 s in all.
+    private static let listingNanoseconds = 20 * HistorySettings.second
 
     private static let deletionGraceNanoseconds = 10 * HistorySettings.second
 
-    /// Does no I/O that grows with the history.
+    /// Does no I/O that grows with the history. For the parameters, see `Archiver.init`.
     package init(
         _ directory: DataDirectory, _ settings: HistorySettings, identity: Identity, logEnd: Index,
-        fileLock: StateFileLock,
+        beganWithData: Bool = false, fileLock: StateFileLock,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void
     ) {
         writer = HistoryWriter(directory: directory.history, identity: identity)
@@ -76,7 +78,9 @@ package final class ArchiveWorker: @unchecked Sendable {
                 if let text = event.text { logEvent(.history(text, isWarning: event.isWarning)) }
                 if let error = event.corruption { shared.corruption.call(error) }
             })
-        archiver = Archiver(directory, settings, writer: writer, logEnd: logEnd, lock: fileLock, host: host)
+        archiver = Archiver(
+            directory, settings, writer: writer, logEnd: logEnd, beganWithData: beganWithData, lock: fileLock,
+            host: host)
     }
 
     /// Creates the archive directory, and throws unless the server can write to it.
@@ -115,7 +119,7 @@ package final class ArchiveWorker: @unchecked Sendable {
             }
         }
         shared.running.add(1, ordering: .relaxed)
-        let pool: BackgroundPool = work.kind == .archive ? .member : .copies
+        let pool: BackgroundPool = [.archive, .audit].contains(work.kind) ? .member : .copies
         pool.submit {
             WritePacer.run { work.run() }
             shared.workEnded.notifyAll { shared.running.subtract(1, ordering: .relaxed) }
@@ -139,10 +143,14 @@ package final class ArchiveWorker: @unchecked Sendable {
             step(items)
             items = shared.inbox.takeAll(timeoutMilliseconds: Int(Archiver.stepInterval / 1_000_000))
         }
-        let deadline = WallClock.monotonic + Self.drainNanoseconds
+        let start = WallClock.monotonic
+        var deadline = start + Self.drainNanoseconds
         archiver.beginShutdown()
         step(items)
         while !archiver.isDrained, WallClock.monotonic < deadline {
+            if archiver.awaitsFirstListing {
+                deadline = min(WallClock.monotonic, start + Self.listingNanoseconds) + Self.drainNanoseconds
+            }
             step(shared.inbox.takeAll(timeoutMilliseconds: 50))
         }
         archiver.finishShutdown()

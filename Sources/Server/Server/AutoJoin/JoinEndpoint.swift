@@ -14,6 +14,8 @@ import StorageFiles
 final class JoinEndpoint: HTTPResponder {
     /// The stage that this member has recorded.
     var stage: FoundingStage
+    /// See `JoinStatus.ifEmpty`.
+    var ifEmpty: NewcomerFlags?
     private let replica: ReplicaService
     private let listed: ListedMembers
     private let client: PeerClient
@@ -73,7 +75,8 @@ final class JoinEndpoint: HTTPResponder {
         let unreachable = members.filter { $0.id != status.memberID && !replica.isConnected(to: $0.id) }
             .map { RunningCluster.Member(id: $0.id, peerURLs: $0.peerURLs) }
         return JoinStatus(
-            sender: sender, cluster: status.clusterID, isLeader: status.isLeader, stage: stage, unreachable: unreachable
+            sender: sender, cluster: status.clusterID, isLeader: status.isLeader, stage: stage,
+            unreachable: unreachable, ifEmpty: ifEmpty
         )
     }
 

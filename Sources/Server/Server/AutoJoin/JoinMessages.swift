@@ -33,6 +33,21 @@ struct JoinStatus: Codable, Equatable, Sendable {
     var remote: String?
     /// Of an empty member, unless it runs 1.1: whether it has `--initial-root-password-file`.
     var hasRootPassword: Bool?
+    /// Of a member with data, from 1.3 on: the flags with which it would start if it were empty.
+    var ifEmpty: NewcomerFlags?
+}
+
+/// The flags on which `Newcomer.decide` depends.
+struct NewcomerFlags: Codable, Equatable, Sendable {
+    let listed: ListedMembers
+    let mayFound: Bool
+    /// `--initial-restore`; empty for none.
+    let restorePath: String
+    /// The same, if it names `--archive-remote`.
+    let remote: String?
+    let hasRootPassword: Bool
+    /// Whether the checks of an empty member's start would fail.
+    var isRejected = false
 }
 
 /// The body of `POST /etclite/join`.
@@ -59,11 +74,15 @@ struct JoinGrant: Codable, Sendable {
 }
 
 extension PeerClient {
+    struct NoAutoJoin: Error, CustomStringConvertible {
+        let description = "it runs without --auto-join; restart it with that flag"
+    }
+
     func joinStatus(at url: String) async throws -> JoinStatus {
         let response = try await get(JoinStatus.path, at: url)
         guard response.status == 200 else {
-            let missing = "it runs without --auto-join; restart it with that flag"
-            throw ResponseError(description: response.status == 404 ? missing : "status \(response.status)")
+            if response.status == 404 { throw NoAutoJoin() }
+            throw ResponseError(description: "status \(response.status)")
         }
         return try CheckedJSON.decode(JoinStatus.self, from: response.body)
     }

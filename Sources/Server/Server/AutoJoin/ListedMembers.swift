@@ -2,7 +2,7 @@ import Discovery
 import Members
 
 /// The members that `--initial-cluster` names, and the questions that one of them asks the others on their peer ports.
-struct ListedMembers: Sendable {
+struct ListedMembers: Codable, Equatable, Sendable {
     /// The response of one listed member.
     struct Answer: Sendable {
         let name: String

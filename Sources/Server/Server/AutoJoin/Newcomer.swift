@@ -202,9 +202,23 @@ extension Newcomer {
         // A member calls again within a second if the port was closed, and within two if it got no answer.
         let listeningTime = Duration.milliseconds(max(1000, configuration.electionMilliseconds)) * 2.5
         self.init(
-            listed: ListedMembers(configuration), peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
-            mayFound: configuration.initialClusterState == .new, restorePath: configuration.initialRestore,
+            NewcomerFlags(configuration), peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
+            listeningTime: listeningTime)
+    }
+
+    init(_ flags: NewcomerFlags, peerURLs: [String] = [], listeningTime: Duration = .zero) {
+        self.init(
+            listed: flags.listed, peerURLs: peerURLs, mayFound: flags.mayFound, restorePath: flags.restorePath,
+            remote: flags.remote, listeningTime: listeningTime, hasRootPassword: flags.hasRootPassword)
+    }
+}
+
+extension NewcomerFlags {
+    init(_ configuration: ServerConfiguration) {
+        self.init(
+            listed: ListedMembers(configuration), mayFound: configuration.initialClusterState == .new,
+            restorePath: configuration.initialRestore,
             remote: configuration.history.returnsFromRemote ? configuration.initialRestore : nil,
-            listeningTime: listeningTime, hasRootPassword: !configuration.rootPasswordFile.isEmpty)
+            hasRootPassword: !configuration.rootPasswordFile.isEmpty)
     }
 }

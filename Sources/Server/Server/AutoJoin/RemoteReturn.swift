@@ -12,26 +12,27 @@ final class RemoteReturn {
     private let configuration: ServerConfiguration
     private let directory: DataDirectory
     private let rclone: Rclone
+    private let cancellation = CancellationToken(when: { Signals.isShutdownPending })
     private let log = Logger(label: "auto-join")
     /// The result of the last listing, and the time of the next.
     private var waiting: (reason: String, until: ContinuousClock.Instant)?
-    /// The names of the data files, and the time since which none was added.
-    private var watched: (names: Set<String>, since: ContinuousClock.Instant, hasGrown: Bool)?
+    /// A listing, and the time since which no data file was added to it.
+    private var watched: (files: ArchiveListing, since: ContinuousClock.Instant, hasGrown: Bool)?
     private var failure: (target: RemoteListing.Target, reason: String, until: ContinuousClock.Instant)?
+    private var reportedLapse: String?
     /// An attempt may download the whole store.
     private var backoff = Backoff(from: .seconds(5), to: .seconds(600))
     /// The state that waits for `InitialRestore.install`, and the timeline that it will begin, which has no number yet.
     private var restored: (target: RemoteListing.Target, successor: Timeline)?
 
-    private var remote: String { rclone.remote }
+    private var remote: String { rclone.path }
     private var interval: Duration { .nanoseconds(configuration.history.archiveInterval) }
 
     init?(_ configuration: ServerConfiguration, in directory: DataDirectory) {
         guard configuration.history.returnsFromRemote else { return nil }
         self.configuration = configuration
         self.directory = directory
-        rclone = Rclone(
-            configuration.initialRestore, cancellation: CancellationToken(when: { Signals.isShutdownPending }))
+        rclone = Rclone(configuration.initialRestore)
     }
 
     /// Takes the next step, which may be the whole restore. Call it only when all listed members have just been empty.
@@ -42,11 +43,13 @@ final class RemoteReturn {
         // If rclone hangs, the log would otherwise end with a reason that no longer holds.
         if waiting == nil { log.notice("asking rclone for the files of \(remote)") }
         let start = ContinuousClock.now
-        let listed = Result<[String: Int], StorageError> { () throws(StorageError) in try rclone.list() }
+        let listed = Result<ArchiveListing, StorageError> { () throws(StorageError) in
+            try rclone.list(remote, cancellation)
+        }
         let next = ContinuousClock.now + max(min(interval, .seconds(5)), start.duration(to: .now))
         let reason: String?
         switch listed {
-        case .success(let sizes): reason = advance(with: sizes, listedAt: start)
+        case .success(let files): reason = advance(with: files, listedAt: start)
         case .failure(let error): reason = error.description
         }
         waiting = reason.map { ($0, next) }
@@ -81,22 +84,23 @@ final class RemoteReturn {
         }
     }
 
-    private func advance(with sizes: [String: Int], listedAt time: ContinuousClock.Instant) -> String? {
-        let listing = RemoteListing(names: sizes.keys)
+    private func advance(with files: ArchiveListing, listedAt time: ContinuousClock.Instant) -> String? {
+        let listing = RemoteListing(files)
+        let lapse = listing.lapse(in: remote)
+        if let lapse, lapse != reportedLapse { log.warning("\(lapse)") }
+        reportedLapse = lapse
         guard case .restore(let target) = listing.verdict else {
             restored = nil
             if let obstacle = listing.obstacle(in: remote) { return obstacle }
             log.notice("\(remote) is marked as new and has no data, so the cluster starts empty")
             return nil
         }
-        if let reason = watch(Set(sizes.keys.filter { RemoteRecord(name: $0) == nil }), listedAt: time) {
-            return reason
-        }
+        if let reason = watch(files, listedAt: time) { return reason }
         if let restored, restored.target == target { return record(listing.unseen(by: restored.successor)) }
         if let failure, failure.target == target, .now < failure.until { return failure.reason }
         restored = nil
         do throws(StorageError) {
-            restored = (target, try restore(target, of: listing, sizes: sizes))
+            restored = (target, try restore(target, of: listing, files: files))
             return "it checks that the members and the archive have not changed during the restore"
         } catch {
             let cause = error.commandMessage.split(separator: "\n").map { $0.drop { $0 == " " } }.joined(
@@ -116,7 +120,7 @@ final class RemoteReturn {
     /// - Returns: The reason to wait, if that fails.
     private func record(_ ends: [RemoteRecord]) -> String? {
         do throws(StorageError) {
-            for end in ends { try rclone.add(end) }
+            try rclone.add(ends, scratch: directory.transfer + "/record", cancellation)
             return nil
         } catch {
             return "cannot write to \(remote): \(error); check the store and rclone's configuration"
@@ -124,10 +128,12 @@ final class RemoteReturn {
     }
 
     /// Returns the reason to wait until no file has been added for one interval.
-    private func watch(_ names: Set<String>, listedAt time: ContinuousClock.Instant) -> String? {
-        var state = watched ?? (names: names, since: .now, hasGrown: false)
-        if !names.isSubset(of: state.names) {
-            state = (names, .now, true)
+    private func watch(_ files: ArchiveListing, listedAt time: ContinuousClock.Instant) -> String? {
+        var state = watched ?? (files: files, since: .now, hasGrown: false)
+        // An upload in progress may have a name of its own.
+        let otherNames = files.otherNames.subtracting(state.files.otherNames)
+        if files.hasFiles(missingFrom: state.files) || otherNames.contains(where: { RemoteRecord(name: $0) == nil }) {
+            state = (files, .now, true)
             restored = nil
             failure = nil
         }
@@ -143,7 +149,7 @@ final class RemoteReturn {
     }
 
     /// Returns the timeline of the restored member.
-    private func restore(_ target: RemoteListing.Target, of listing: RemoteListing, sizes: [String: Int])
+    private func restore(_ target: RemoteListing.Target, of listing: RemoteListing, files: ArchiveListing)
         throws(StorageError) -> Timeline
     {
         let timeline = target.timeline
@@ -154,7 +160,8 @@ final class RemoteReturn {
         log.notice("restoring timeline \(timeline) of \(remote)")
         try removeAbandonedFoundings()
         let builder = try InitialRestore.makeBuilder(in: directory)
-        let source = ArchiveSource(remote: rclone.files(sizes), scratchPrefix: builder.scratch + "/files")
+        let source = ArchiveSource(
+            rclone, listing: files, scratchPrefix: builder.scratch + "/files", cancellation: cancellation)
         let plan = try ArchiveRestore(remote, source: source, timeline: timeline.description, to: .index(index))
         if target.index == nil, let end = listing.ends[timeline], index < end {
             let lost = Int128(plan.newest.time) - Int128(plan.target.time)

@@ -19,8 +19,15 @@ struct RootPassword: Sendable {
     static func read(_ configuration: ServerConfiguration, for directory: DataDirectory, cost: Int)
         throws(StartupError) -> RootPassword?
     {
+        guard FoundingStage(of: directory) == .provisional, let password = try text(configuration) else { return nil }
+        guard let hash = PasswordHash(cost: cost).make(password) else { throw unusable(configuration.rootPasswordFile) }
+        return RootPassword(hash: hash)
+    }
+
+    /// The contents of the file; nil without the flag.
+    static func text(_ configuration: ServerConfiguration) throws(StartupError) -> [UInt8]? {
         let path = configuration.rootPasswordFile
-        guard !path.isEmpty, FoundingStage(of: directory) == .provisional else { return nil }
+        guard !path.isEmpty else { return nil }
         let subject = "--initial-root-password-file: \(path)"
         guard let password = FileOperations.readSmallFile(path) else {
             throw .fatal("\(subject) cannot be read; check its path and its permissions")
@@ -29,10 +36,12 @@ struct RootPassword: Sendable {
         guard !password.contains(UInt8(ascii: "\n")) else {
             throw .fatal("\(subject) contains a line break; write it without one, as `printf %s PASSWORD` does")
         }
-        guard !password.isEmpty, let hash = PasswordHash(cost: cost).make(password) else {
-            throw .fatal("\(subject) has no usable password; give it 1 to 72 bytes, none of them zero")
-        }
-        return RootPassword(hash: hash)
+        guard !password.isEmpty, PasswordHash.rejection(of: password) == nil else { throw unusable(path) }
+        return password
+    }
+
+    private static func unusable(_ path: String) -> StartupError {
+        .fatal("--initial-root-password-file: \(path) has no usable password; give it 1 to 72 bytes, none of them zero")
     }
 
     /// Blocks the main thread until the password is in force. The caller must admit no other member before then, so

@@ -387,6 +387,7 @@ final class ServerLifecycle: @unchecked Sendable {
             if self.configuration.joinsAutomatically {
                 self.joinEndpoint = JoinEndpoint(
                     service, listed: self.listed, stage: stage, client: self.peerClient, next: handler)
+                self.joinEndpoint?.ifEmpty = NewcomerFlags(self.configuration)
             }
             self.peerGate.open(self.joinEndpoint ?? handler)
             try clients.attach(service)
@@ -539,6 +540,9 @@ final class ServerLifecycle: @unchecked Sendable {
         guard isPublished, isEstablished else { return }
         guard let replica else { preconditionFailure("the member was published before its replica started") }
         replica.warnIfOpen(despite: configuration)
+        if configuration.history.returnsFromRemote {
+            ReturnForecaster(configuration, replica, endpoint: joinEndpoint, client: peerClient).run()
+        }
         do throws(StorageError) {
             try clients.startServing(replica).whenComplete { [self] _ in
                 healingReports?.cancel()

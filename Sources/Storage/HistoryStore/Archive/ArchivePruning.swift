@@ -16,6 +16,8 @@ package struct ArchivePruning: Sendable {
     package private(set) var files: [HistoryFile] = []
     private var basePath: String?
 
+    private static let filesAtOnce = 2000
+
     /// Chooses and verifies the base snapshot, and changes nothing.
     ///
     /// - Parameter now: Nanoseconds since 1970 UTC.
@@ -26,7 +28,9 @@ package struct ArchivePruning: Sendable {
         guard timeline.whole == nil else {
             throw .rejected("\(timeline.path) is a member's history or has an open segment; prune only an archive")
         }
-        let outline = try timeline.outline()
+        // Only what precedes a base snapshot can go.
+        guard timeline.listed.contains(where: \.isBase) else { return }
+        let outline = try timeline.outline(withTimes: false)
         guard let end = outline.windows.last?.end else {
             if let error = outline.unreadable.first?.error { throw error }
             return
@@ -66,9 +70,8 @@ package struct ArchivePruning: Sendable {
         -> [HistoryPosition]
     {
         var bases: [HistoryPosition] = []
-        for file in timeline.files where file.isBase {
-            guard let base = try timeline.position(at: file.start) else { continue }
-            if base.time >= bases.last?.time ?? 1, base.time <= end { bases.append(base) }
+        for base in try timeline.basePositions() where base.time >= bases.last?.time ?? 1 && base.time <= end {
+            bases.append(base)
         }
         return bases
     }
@@ -84,12 +87,16 @@ package struct ArchivePruning: Sendable {
         throws(StorageError) -> (file: HistoryFile, time: Int64)?
     {
         var corrected: UInt64 = 0
-        timeline.source.expect(timeline.listed.filter { $0.precedes(base) })
-        for file in timeline.listed.sorted(by: { ($0.end, $0.start) < ($1.end, $1.start) }) where file.precedes(base) {
+        let earlier = timeline.listed.filter { $0.precedes(base) }.sorted { ($0.end, $0.start) < ($1.end, $1.start) }
+        // There may be hundreds of thousands, so little is kept for each.
+        for (offset, file) in earlier.enumerated() {
+            if offset % filesAtOnce == 0 { timeline.source.expect(earlier[offset...].prefix(filesAtOnce)) }
             let time =
                 if file.isBase { try timeline.position(at: file.start)?.time } else {
                     try timeline.header(of: file)?.maxTime
                 }
+            let failure = timeline.failures[file]
+            try timeline.release(file)
             if let time, time > end {
                 if file.end > corrected {
                     corrected = try correction(of: file, before: base, of: timeline, upTo: limit) ?? 0
@@ -97,7 +104,7 @@ package struct ArchivePruning: Sendable {
                 if file.end <= corrected { continue }
             }
             if let time, time > limit { return (file, time) }
-            guard time == nil, let error = timeline.failures[file], !error.isCorruption else { continue }
+            guard time == nil, let error = failure, !error.isCorruption else { continue }
             // Another member may have pruned it meanwhile.
             if timeline.source.isRemote || !FileOperations.isAbsent(timeline.directory + "/" + file.name) {
                 throw .rejected(
@@ -166,38 +173,15 @@ package struct ArchivePruning: Sendable {
         }
     }
 
-    /// Removes the files from the archive that `source` has read.
-    package func removeFiles(from source: ArchiveSource) throws(StorageError) {
-        guard let rclone = source.rclone else { return try removeFiles() }
-        // rclone goes by name, and so by the first index. A segment that lies within another must go before that one,
-        // or an interruption could leave it behind a gap.
-        var redundant: [String] = []
-        var chain: [HistoryFile] = []
-        for file in files.sorted(by: { ($0.start, $1.end) < ($1.start, $0.end) }) {
-            if file.isBase || file.end <= chain.last?.end ?? 0 {
-                redundant.append(file.name)
-            } else {
-                chain.append(file)
-            }
-        }
-        for names in [redundant, chain.map(\.name)] {
-            try rclone.remove(names, scratchPath: source.makeScratchPath())
-            Failpoint.hit("prune.removed")
-        }
-    }
-
-    package func removeFiles(_ cancellation: CancellationToken? = nil) throws(StorageError) {
+    /// - Parameter source: Gives the store, if that is not a directory.
+    package func removeFiles(from source: ArchiveSource = ArchiveSource()) throws(StorageError) {
         guard let basePath else { return }
         // Its writer may not have made it durable yet. If another pruner has removed it, that one does the rest too.
-        do { for path in [basePath, directory] { try FileOperations.synchronize(path) } } catch {
+        do { for path in [basePath, directory] where !source.isRemote { try FileOperations.synchronize(path) } } catch {
             guard FileOperations.isAbsent(basePath) else { throw error }
             throw .rejected("\(basePath) was removed meanwhile, as by another pruner, so nothing more was; prune again")
         }
-        for file in files {
-            guard cancellation?.isCancelled != true else { throw .failed("pruning was cancelled") }
-            try FileOperations.remove(directory + "/" + file.name)
-            Failpoint.hit("prune.removed")
-        }
+        try source.store.remove(files, in: directory, scratch: source.makeScratchPath, source.cancellation)
     }
 }
 

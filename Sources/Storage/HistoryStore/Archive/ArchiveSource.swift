@@ -1,3 +1,4 @@
+import DequeModule
 import StateStore
 import StateTransfer
 import StorageFiles
@@ -7,29 +8,10 @@ import StorageFiles
 ///
 /// `@unchecked Sendable`: it is confined to one thread, like the readers that share it.
 package final class ArchiveSource: @unchecked Sendable {
-    /// An archive that only `--restore-command` or rclone can read.
-    package struct Remote {
-        package let names: [String]
-        /// Set for `--archive-remote`, whose files can be fetched in batches, and removed.
-        var rclone: Rclone?
-        var sizes: [String: Int] = [:]
-        let fetch: (_ name: String, _ path: String) throws(StorageError) -> Void
-
-        /// - Parameter names: The stored names. `fetch` gets them without a suffix that the archive command has added.
-        package init(names: [String], fetch: @escaping (_ name: String, _ path: String) throws(StorageError) -> Void) {
-            let original = names.map { name in
-                guard !name.hasSuffix(".zst"), let file = HistoryFile(extendedName: name) else { return name }
-                return name.hasPrefix(file.compressed.name) ? file.compressed.name : file.name
-            }
-            self.names = Set(original).sorted()
-            self.fetch = fetch
-        }
-    }
-
     /// Temporary files. The oldest are removed before another is added; one that SQLite has open stays readable.
     private final class Cache {
         private var paths: [String: String] = [:]
-        private var order: ArraySlice<(key: String, bytes: Int)> = []
+        private var order: Deque<(key: String, bytes: Int)> = []
         private var bytes = 0
 
         func path(for key: String, maxBytes: Int, create: () throws(StorageError) -> String) throws(StorageError)
@@ -48,6 +30,12 @@ package final class ArchiveSource: @unchecked Sendable {
 
         func contains(_ key: String) -> Bool { paths[key] != nil }
 
+        func remove(_ key: String) throws(StorageError) {
+            guard let path = paths.removeValue(forKey: key) else { return }
+            try FileOperations.remove(path)
+            if let offset = order.firstIndex(where: { $0.key == key }) { bytes -= order.remove(at: offset).bytes }
+        }
+
         func trim(to maxBytes: Int) throws(StorageError) {
             while bytes > maxBytes, let oldest = order.popFirst() {
                 bytes -= oldest.bytes
@@ -62,37 +50,67 @@ package final class ArchiveSource: @unchecked Sendable {
     private static let maxBatchFiles = 2000
 
     let cancellation: CancellationToken
-    private let remote: Remote?
+    package let store: any ArchiveStore
+    /// A store other than a directory is listed only once.
+    private var remoteListing: ArchiveListing?
+    private var knownRecords: RemoteListing?
     private let scratchPrefix: String?
     private let maxSegmentBytes: Int
     private var scratch: ScratchDirectory?
     private var scratchFiles = 0
     private let downloads = Cache(), segments = Cache(), bases = Cache()
     private var failedFetches: [Timeline?: [StorageError]] = [:]
-    /// The names of the segments that may be fetched before they are read.
-    private var expected: Set<String> = []
+    /// The segments that may be fetched before they are read.
+    private var expected: Set<HistoryFile> = []
 
-    /// - Parameter scratchPrefix: See `ScratchDirectory.init`. Nothing is created until it is needed.
+    /// - Parameters:
+    ///   - store: The default reads any local directory.
+    ///   - listing: The store's, if the caller has just listed it.
+    ///   - scratchPrefix: See `ScratchDirectory.init`. Nothing is created until it is needed.
     package init(
-        remote: Remote? = nil, scratchPrefix: String? = nil, maxSegmentBytes: Int = 32 << 20,
-        cancellation: CancellationToken = CancellationToken()
+        _ store: (any ArchiveStore)? = nil, listing: ArchiveListing? = nil, scratchPrefix: String? = nil,
+        maxSegmentBytes: Int = 32 << 20, cancellation: CancellationToken = CancellationToken()
     ) {
-        self.remote = remote
+        self.store = store ?? DirectoryStore("/")
+        remoteListing = listing
         self.scratchPrefix = scratchPrefix
         self.maxSegmentBytes = maxSegmentBytes
         self.cancellation = cancellation
     }
 
-    package var isRemote: Bool { remote != nil }
-    package var rclone: Rclone? { remote?.rclone }
+    /// Whether the files must be fetched.
+    package var isRemote: Bool { store.kind != .directory }
 
-    /// Announces files that are about to be read in the order of the log, perhaps more than once.
-    func expect(_ files: [HistoryFile]) {
-        if rclone != nil { expected.formUnion(files.filter { !$0.isBase }.map(\.name)) }
+    /// The timelines according to the records. Nil unless the store is a remote of rclone that has been listed.
+    package var records: RemoteListing? {
+        if knownRecords == nil, store.kind == .remote { knownRecords = remoteListing.map(RemoteListing.init) }
+        return knownRecords
     }
 
-    package func list(_ directory: String) throws(StorageError) -> [String] {
-        if let remote { remote.names } else { try FileOperations.list(directory) }
+    /// Announces files that are about to be read in the order of the log, perhaps more than once.
+    func expect(_ files: some Sequence<HistoryFile>) {
+        if store.kind == .remote { expected.formUnion(files.lazy.filter { !$0.isBase }) }
+    }
+
+    /// Frees what is kept for a file that will not be read again.
+    func release(_ file: HistoryFile, in directory: String) throws(StorageError) {
+        expected.remove(file)
+        for cache in [downloads, segments] { try cache.remove(directory + "/" + file.name) }
+    }
+
+    package func list(_ directory: String) throws(StorageError) -> ArchiveListing {
+        if let remoteListing { return remoteListing }
+        let listing = try store.list(directory, cancellation)
+        if isRemote { remoteListing = listing }
+        return listing
+    }
+
+    /// Runs reads that the caller can do without, so that their failures do not make the store look broken.
+    func tolerating<Value>(_ prefix: Timeline?, _ body: () throws(StorageError) -> Value) throws(StorageError) -> Value
+    {
+        let known = failedFetches.removeValue(forKey: prefix)
+        defer { failedFetches[prefix] = known }
+        return try body()
     }
 
     /// Throws if no further file of the timeline can be read, so that the files are not taken for corrupt.
@@ -144,53 +162,46 @@ package final class ArchiveSource: @unchecked Sendable {
     /// Fetches an expected segment together with those that follow it. A file that does not arrive is left to `fetch`,
     /// which reports the reason.
     private func fetchBatch(from file: HistoryFile, in directory: String) throws(StorageError) {
-        guard let remote, let rclone, expected.contains(file.name), !downloads.contains(directory + "/" + file.name)
-        else { return }
+        func key(_ file: HistoryFile) -> String { directory + "/" + file.name }
+        guard let remoteListing, expected.contains(file), !downloads.contains(key(file)) else { return }
         try requireWorking(for: file.prefix)
         let target = try makeScratchPath()
         let maxBytes = maxDownloadBytes / 2
-        var names: [String] = []
+        var batch: [ArchiveListing.Entry] = []
         var bytes = 0
-        let first = file.name
-        for name in remote.names.drop(while: { $0 != first })
-        where expected.contains(name) && !downloads.contains(directory + "/" + name) {
-            guard let size = remote.sizes[name], size <= maxBytes - bytes, names.count < Self.maxBatchFiles else {
-                break
-            }
-            names.append(name)
-            bytes += size
+        for entry in remoteListing.entries(from: file)
+        where expected.contains(entry.file) && !downloads.contains(key(entry.file)) {
+            guard entry.bytes <= maxBytes - bytes else { break }
+            batch.append(entry)
+            bytes += entry.bytes
+            if batch.count == min(Self.maxBatchFiles, expected.count) { break }
         }
-        guard names.count > 1 else { return }
+        guard batch.count > 1 else { return }
         try downloads.trim(to: 2 * maxBytes - bytes)
-        try? rclone.download(names, bytes: bytes, into: target)
-        for name in names {
-            let copy = target + "/" + name
-            if FileOperations.size(copy) == remote.sizes[name] {
-                _ = try downloads.path(for: directory + "/" + name, maxBytes: .max) { () throws(StorageError) in copy }
+        store.prefetch(batch, into: target, cancellation)
+        for entry in batch {
+            let copy = target + "/" + entry.file.name
+            if FileOperations.size(copy) == entry.bytes {
+                _ = try downloads.path(for: key(entry.file), maxBytes: .max) { () throws(StorageError) in copy }
             } else {
-                expected.remove(name)
+                expected.remove(entry.file)
                 try FileOperations.remove(copy)
             }
         }
     }
 
     private func fetch(_ file: HistoryFile, at path: String) throws(StorageError) -> String {
-        guard let remote else { return path }
-        try fetchBatch(from: file, in: String(path.dropLast(file.name.count + 1)))
+        guard isRemote else { return path }
+        let directory = String(path.dropLast(file.name.count + 1))
+        try fetchBatch(from: file, in: directory)
         return try downloads.path(for: path, maxBytes: maxDownloadBytes) { () throws(StorageError) in
             try requireWorking(for: file.prefix)
             let copy = try makeScratchPath()
-            do throws(StorageError) {
-                try remote.fetch(file.name, copy)
-                guard FileOperations.size(copy) ?? 0 > 0 else {
-                    throw .failed(rclone == nil ? "the command wrote nothing to %p" : "it is empty")
-                }
-            } catch {
+            let entry = remoteListing?.entry(for: file) ?? ArchiveListing.Entry(file: file)
+            do throws(StorageError) { _ = try store.fetch(entry, in: directory, scratch: copy, cancellation) } catch {
                 try? FileOperations.remove(copy)
-                let suspect = rclone == nil ? "--restore-command" : "the store and rclone's configuration"
-                let failure = StorageError.failed("cannot fetch \(file.name): \(error); check \(suspect)")
-                failedFetches[file.prefix, default: []].append(failure)
-                throw failure
+                failedFetches[file.prefix, default: []].append(error)
+                throw error
             }
             failedFetches[file.prefix] = nil
             return copy

@@ -1,3 +1,4 @@
+import Algorithms
 import History
 import Raft
 import StateStore
@@ -23,7 +24,12 @@ package final class ArchivedTimeline {
     package private(set) var ignoredNames: [String] = []
     /// Ordered by `start`, including those that have failed to open.
     private(set) var listed: [HistoryFile] = []
-    private let names: [String]
+    /// For each offset of `listed`, the highest index in the files before it.
+    private var reach: [UInt64] = []
+    /// The oldest files, if they could not be fetched, as from cold storage. They are left out as if they were pruned.
+    package private(set) var unreadableStart: StorageError?
+    private let listing: ArchiveListing
+    private let prefix: Timeline?
     let source: ArchiveSource
     private(set) var failures: [HistoryFile: StorageError] = [:]
     private var segments: [HistoryFile: SegmentCatalog.Item] = [:]
@@ -35,12 +41,16 @@ package final class ArchivedTimeline {
     /// For the history of a member or a recorder, the notes on what it lacks of the latest state.
     package private(set) var freshnessNotices: [String] = []
 
+    /// The most unreadable files in a row that are fetched one by one in search of a readable one.
+    private static let maxSkippedAtStart = 8, maxSkippedAtEnd = 30
+
     /// - Parameter path: A member's history directory may be given too.
     package init(_ path: String, source: ArchiveSource = ArchiveSource()) throws(StorageError) {
         let (directory, prefix) = Archive.locate(path)
         self.path = path
         self.directory = directory
         self.source = source
+        self.prefix = prefix
         timeline = Archive.timeline(of: path)
         // `history` itself may be a link to another disk, or the path a link to it.
         let owner = [path, FileOperations.resolved(path)].compactMap(Self.owner(ofHistory:)).first
@@ -49,26 +59,22 @@ package final class ArchivedTimeline {
             FileSystem.simulated == nil && FileOperations.exists(owner.log) ? DirectorySource(owner) : nil
         }
         member?.requestFlush()
-        names = try source.list(directory)
-        let start = prefix?.description ?? ""
-        var encoded: [(file: HistoryFile, name: String)] = []
-        for name in names where name.hasPrefix(start) {
-            if let file = HistoryFile(name: name) {
-                if file.prefix == prefix { listed.append(file) }
-            } else if !name.hasPrefix("."), name.contains(".db"),
-                !["-journal", ".partial"].contains(where: name.hasSuffix)
-            {
-                ignoredNames.append(name)
-                if let file = HistoryFile(extendedName: name), file.prefix == prefix { encoded.append((file, name)) }
-            }
-        }
-        let present = Set(encoded.isEmpty ? [] : listed.map(\.decompressed))
-        for (file, name) in encoded where !present.contains(file) {
-            listed.append(file)
+        listing = try source.list(directory)
+        var files = listing[prefix].map(\.file)
+        ignoredNames = listing.otherNames.filter { name in
+            name.hasPrefix(prefix?.description ?? "") && !name.hasPrefix(".") && name.contains(".db")
+                && !["-journal", ".partial"].contains(where: name.hasSuffix)
+        }.sorted()
+        for name in ignoredNames {
+            guard let file = HistoryFile(extendedName: name), file.prefix == prefix,
+                listing.entry(for: file) == nil, listing.entry(for: file.compressed) == nil
+            else { continue }
+            files.append(file)
             failures[file] = .rejected(
                 "\(directory)/\(name) cannot be read; decompress or decrypt it, or use --restore-command")
         }
-        listed.sort { $0.start < $1.start }
+        listed = failures.isEmpty ? files : files.sorted { $0.isOrdered(before: $1) }
+        reach = listed.reductions(0) { max($0, $1.end) }
         if let owner {
             whole = try HistoryDirectory(of: owner, cluster: nil)
             freshnessNotices = member?.freshness.notices(after: Index(whole?.windows.last?.end.index ?? 0)) ?? []
@@ -89,23 +95,41 @@ package final class ArchivedTimeline {
 
     /// Whether a segment or a base snapshot has been removed since the listing. A remote archive is never listed again.
     package var hasVanishedFiles: Bool {
-        Set(names).subtracting((try? source.list(directory)) ?? names).contains { HistoryFile(name: $0) != nil }
+        !source.isRemote && listing.hasFiles(missingFrom: (try? source.list(directory)) ?? listing)
+    }
+
+    /// Whether the store is a remote of rclone.
+    package var isOnRemote: Bool { source.store.kind == .remote }
+
+    /// The size of the files in bytes, if the store lists sizes.
+    package var listedBytes: Int { listing[prefix].reduce(0) { $0 &+ $1.bytes } }
+
+    /// The listed files that have a state in `range`, ordered by `start`.
+    private func touching(_ range: ClosedRange<UInt64>) -> [HistoryFile] {
+        let end = listed.partitioningIndex { $0.start > range.upperBound }
+        let start = max(reach.partitioningIndex { $0 >= range.lowerBound } - 1, 0)
+        return listed[min(start, end)..<end].filter { $0.end >= range.lowerBound }
     }
 
     /// `files`, divided at the gaps.
-    private var runs: [(files: [HistoryFile], start: UInt64, end: UInt64)] {
-        var runs: [(files: [HistoryFile], start: UInt64, end: UInt64)] = []
-        for file in files {
-            if runs.last.map({ $0.end < file.start }) ?? true { runs.append(([], file.start, file.end)) }
-            let last = runs.count - 1
-            runs[last].files.append(file)
-            runs[last].end = max(runs[last].end, file.end)
+    private var runs: [(files: ArraySlice<HistoryFile>, start: UInt64, end: UInt64)] {
+        let files = files
+        var runs: [(files: ArraySlice<HistoryFile>, start: UInt64, end: UInt64)] = []
+        var first = 0
+        var end: UInt64 = 0
+        for (offset, file) in files.enumerated() {
+            end = max(end, file.end)
+            guard offset + 1 == files.count || files[offset + 1].start > end else { continue }
+            runs.append((files[first...offset], files[first].start, end))
+            first = offset + 1
         }
         return runs
     }
 
     private func unreadable(among files: [HistoryFile]) -> [HistoryDirectory.UnreadableFile] {
-        files.compactMap { file in failures[file].map { HistoryDirectory.UnreadableFile(file: file, error: $0) } }
+        failures.isEmpty
+            ? []
+            : files.compactMap { file in failures[file].map { HistoryDirectory.UnreadableFile(file: file, error: $0) } }
     }
 
     /// Leaves a file out of all later choices. Returns false if that changes nothing.
@@ -140,9 +164,59 @@ package final class ArchivedTimeline {
         try load(file) ? segments[file]?.header : nil
     }
 
+    /// Frees what is kept of a file that will not be read again.
+    func release(_ file: HistoryFile) throws(StorageError) {
+        segments[file] = nil
+        if failures[file]?.isCorruption == true { failures[file] = nil }
+        try source.release(file, in: directory)
+    }
+
+    /// The state of each base snapshot that a readable file has. One transfer fetches the segments that tell them.
+    package func basePositions() throws(StorageError) -> [HistoryPosition] {
+        let indexes = files.filter(\.isBase).map(\.start)
+        source.expect(indexes.compactMap { touching($0...$0).first { !$0.isBase } })
+        var positions: [HistoryPosition?] = []
+        for index in indexes { positions.append(try position(at: index)) }
+        return positions.compactMap { $0 }
+    }
+
+    /// Reads the oldest of these files that can be read. In a remote archive, a long series of unreadable ones is
+    /// passed by bisection, and becomes `unreadableStart`.
+    private func loadFirst(of files: ArraySlice<HistoryFile>) throws(StorageError) {
+        guard source.isRemote, let first = files.first, files.count > Self.maxSkippedAtStart else {
+            for file in files where try load(file) { break }
+            return
+        }
+        func isReadable(_ file: HistoryFile) throws(StorageError) -> Bool {
+            try source.tolerating(prefix) { () throws(StorageError) in try load(file) }
+        }
+        for file in files.prefix(Self.maxSkippedAtStart) where try isReadable(file) { return }
+        // A base snapshot may be large.
+        let candidates = files.dropFirst(Self.maxSkippedAtStart).filter { !$0.isBase }
+        var unknown = candidates.indices
+        while !unknown.isEmpty {
+            let middle = unknown.lowerBound + unknown.count / 2
+            unknown = try isReadable(candidates[middle]) ? unknown.lowerBound..<middle : middle + 1..<unknown.upperBound
+        }
+        let error = failures[first] ?? .failed("\(first.name) is unreadable")
+        guard unknown.lowerBound < candidates.count else { throw error }
+        let start = candidates[unknown.lowerBound].start
+        listed.removeAll { $0.start < start }
+        reach = listed.reductions(0) { max($0, $1.end) }
+        unreadableStart = .failed("the files of \(path) before index \(start) cannot be read: \(error)")
+    }
+
+    /// Reads the newest of these files that can be read.
+    private func loadLast(of files: ArraySlice<HistoryFile>) throws(StorageError) {
+        for (skipped, file) in files.reversed().enumerated() {
+            if try load(file) { return }
+            if source.isRemote, skipped >= Self.maxSkippedAtEnd, let error = failures[file] { throw error }
+        }
+    }
+
     /// The state at an index; nil if no readable file has it. Segments are tried first, because they are smaller.
     package func position(at index: UInt64) throws(StorageError) -> HistoryPosition? {
-        let covering = listed.filter { $0.start <= index && index <= $0.end }
+        let covering = touching(index...index)
         for file in covering.filter({ !$0.isBase }) + covering.filter(\.isBase) where try load(file) {
             guard let item = segments[file] else { return bases[file]?.mark.position }
             if let mark = [item.header.start, item.header.end].first(where: { $0.index == index }) {
@@ -160,24 +234,36 @@ package final class ArchivedTimeline {
 
     /// The extent according to the names. Only the files at the ends of each window and at its first base snapshot are
     /// opened.
-    package func outline() throws(StorageError) -> any HistoryExtent {
+    ///
+    /// - Parameter withTimes: False opens only the files at the very end. The other positions then have only an index.
+    ///   A restore must work when the files before its base snapshot cannot be read.
+    package func outline(withTimes: Bool = true) throws(StorageError) -> any HistoryExtent {
         if let whole { return whole }
         try checkOverlaps()
-        while true {
+        search: while true {
             let known = failures.count
             var outline = Outline(path: path)
-            for run in runs {
-                guard let start = try position(at: run.start), let end = try position(at: run.end) else {
-                    // Skips all unreadable files at both ends in one round.
-                    for file in run.files where try load(file) { break }
-                    for file in run.files.reversed() where try load(file) { break }
-                    continue
+            func named(_ index: UInt64) throws(StorageError) -> HistoryPosition? {
+                if withTimes {
+                    return try source.tolerating(prefix) { () throws(StorageError) in try position(at: index) }
                 }
-                outline.windows.append(RetainedWindow(start: start, end: end))
+                return index == 0
+                    ? StateMark.origin.position : HistoryPosition(index: index, time: 0, revision: 0, keysIndex: 0)
+            }
+            for (number, run) in runs.reversed().enumerated() {
+                guard let end = number == 0 ? try position(at: run.end) : try named(run.end) else {
+                    try loadLast(of: run.files)
+                    continue search
+                }
+                guard let start = run.start == run.end ? end : try named(run.start) else {
+                    try loadFirst(of: run.files)
+                    continue search
+                }
+                outline.windows.insert(RetainedWindow(start: start, end: end), at: 0)
                 guard let index = start == StateMark.origin.position ? 0 : run.files.first(where: \.isBase)?.start,
-                    let first = try position(at: index)
+                    let first = index == run.end ? end : try named(index)
                 else { continue }
-                outline.restorable.append(RetainedWindow(start: first, end: end))
+                outline.restorable.insert(RetainedWindow(start: first, end: end), at: 0)
             }
             outline.timeline = timeline
             outline.unreadable = unreadable(among: listed)
@@ -204,14 +290,14 @@ package final class ArchivedTimeline {
     /// A member's segments overlap after a crash, but also if an old copy of its directory has continued the timeline
     /// differently. The highest index then need not be the newest state, so the last overlaps are checked.
     private func checkOverlaps() throws(StorageError) {
-        var ends = [MemberID: UInt64]()
-        var overlaps = [UInt64]()
-        for file in files where !file.isBase {
-            let end = ends[file.member] ?? 0
-            if file.start < end { overlaps.append(min(end, file.end)) }
-            ends[file.member] = max(end, file.end)
+        let overlaps = SegmentOverlap.all(among: files.lazy.map { ArchiveListing.Entry(file: $0) }).suffix(8)
+        for overlap in overlaps {
+            // The files may be old, and a restore then does without them.
+            try source.tolerating(prefix) { () throws(StorageError) in
+                guard try load(overlap.earlier.file), try load(overlap.later.file) else { return }
+                _ = try open(overlap.index...overlap.index, withBases: false)
+            }
         }
-        for index in overlaps.suffix(8) { _ = try open(index...index, withBases: false) }
     }
 
     /// Opens the files that have a state in `range`, and checks that they form one history.
@@ -223,7 +309,7 @@ package final class ArchivedTimeline {
         throws(StorageError) -> HistoryDirectory
     {
         if let whole { return whole }
-        let touching = listed.filter { $0.start <= range.upperBound && $0.end >= range.lowerBound }
+        let touching = touching(range)
         source.expect(touching)
         var items = [SegmentCatalog.Item]()
         var snapshots = [BaseSnapshot]()
@@ -288,21 +374,21 @@ package final class ArchivedTimeline {
             return (files.last { !$0.isBase }?.end ?? 0)...UInt64.max
         case .time(let time):
             // The time of day is monotonic only between two steps, and a segment with a step has times of both sides.
-            let found = try boundaries { [$0.maxTime > time ? 1 : 0, $0.hasClockSteps ? 1 : 0, $0.totalClockSteps] }
-            guard let crossing = found.firstIndex(where: { $0.segment.maxTime > time }) else {
+            let found = try boundaries { [$0.latestTime > time ? 1 : 0, $0.hasClockSteps ? 1 : 0, $0.totalClockSteps] }
+            guard let crossing = found.firstIndex(where: { $0.segment.latestTime > time }) else {
                 return (files.last { !$0.isBase }?.end ?? 0)...UInt64.max
             }
             if found.contains(where: \.segment.hasClockSteps), let range = narrowRange(around: time) { return range }
-            let horizon = Int128(found[crossing].segment.maxTime) + TimeSearch.maxDoubt
+            let horizon = Int128(found[crossing].segment.latestTime) + TimeSearch.maxDoubt
             let last =
-                found.lastIndex { Int128(min($0.before?.maxTime ?? 0, $0.segment.minTime)) <= horizon } ?? crossing
+                found.lastIndex { Int128(min($0.before?.latestTime ?? 0, $0.segment.minTime)) <= horizon } ?? crossing
             let doubtful = found[crossing...max(crossing, last)]
             // A step may reverse the one before it, which `TimeSearch` must then see too.
             let previous = found[..<crossing].last { $0.segment.hasClockSteps }
             let first = doubtful.contains { $0.segment.hasClockSteps } ? previous : nil
             let range = Self.range(from: first ?? found[crossing], to: found[max(crossing, last)])
             // If the clock has gone back for good, the time may lie after the last entry.
-            return found.last?.segment.maxTime ?? 0 > time ? range : range.lowerBound...UInt64.max
+            return found.last?.segment.latestTime ?? 0 > time ? range : range.lowerBound...UInt64.max
         }
         return (try outline().windows.last?.end.index ?? 0)...UInt64.max
     }
@@ -334,8 +420,12 @@ package final class ArchivedTimeline {
             while let (low, high) = pending.popLast() {
                 guard let before = try header(of: chain[low]), let after = try header(of: chain[high]) else {
                     // Skips a series of unreadable files in one round.
-                    for file in chain[low...] where try header(of: file) != nil { break }
-                    for file in chain[...high].reversed() where try header(of: file) != nil { break }
+                    if low == 0 {
+                        try loadFirst(of: chain[...])
+                    } else {
+                        for file in chain[low...] where try load(file) { break }
+                    }
+                    try loadLast(of: chain[...high])
                     continue search
                 }
                 if found.isEmpty { found.append((nil, before)) }
@@ -346,4 +436,10 @@ package final class ArchivedTimeline {
             return found
         }
     }
+}
+
+extension SegmentHeader {
+    /// The time that orders it among the others. A segment that has only a new leader's empty entry has no time of its
+    /// own, and takes that of the state at its end.
+    var latestTime: Int64 { maxTime == 0 ? end.position.time : maxTime }
 }

@@ -27,6 +27,8 @@ struct ArchiveProgress: Equatable {
 
     init() {}
 
+    var isEmpty: Bool { end == 0 && base == 0 }
+
     func lacks(_ item: HistoryItem) -> Bool { item.end > (item.file.isBase ? max(base, skippedBase) : end) }
 
     /// The end of the last segment of a timeline that has arrived or, without one, of its base snapshot.

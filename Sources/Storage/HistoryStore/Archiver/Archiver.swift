@@ -57,11 +57,12 @@ package final class Archiver {
 
     /// Gives the writer its limits. The directory is listed only by the first step.
     ///
-    /// - Parameter logEnd: The last index of the Raft log before this process applied anything.
+    /// - Parameters:
+    ///   - logEnd: The last index of the Raft log before this process applied anything.
+    ///   - beganWithData: Whether the member's start has shown that its timeline did not begin with an empty store.
     package init(
         _ directory: DataDirectory, _ settings: HistorySettings, writer: HistoryWriter, logEnd: Index,
-        lock: StateFileLock,
-        host: ArchiverHost
+        beganWithData: Bool = false, lock: StateFileLock, host: ArchiverHost
     ) {
         self.settings = settings
         self.writer = writer
@@ -79,11 +80,16 @@ package final class Archiver {
         let archive = settings.archiveDirectory.map { DataDirectory(path: $0).path }
         pruner = Pruner(archive: archive, retention: settings.archiveRetention, identity: writer.identity, host: host)
         baseMaker = BaseMaker(directory, archive: archive, identity: writer.identity, lock: lock, host: host)
-        shippers = [
-            archive.map(Shipper.Destination.directory),
-            (settings.archiveRemote ?? settings.archiveCommand).map(Shipper.Destination.command),
-        ]
-        .compactMap { $0 }.map { Shipper($0, settings, directory: directory, identity: writer.identity, host: host) }
+        var stores: [any ArchiveStore & Sendable] = archive.map { [DirectoryStore($0)] } ?? []
+        if let remote = settings.archiveRemote {
+            stores.append(host.remoteStore(remote))
+        } else if settings.archiveCommand != nil {
+            stores.append(ArchiveCommandStore(command: host.runCommand))
+        }
+        shippers = stores.map {
+            Shipper(
+                $0, settings, directory: directory, identity: writer.identity, beganWithData: beganWithData, host: host)
+        }
         writer.setLimits(budget.limits(isArchiving: settings.isArchiving))
     }
 
@@ -145,7 +151,7 @@ package final class Archiver {
         // The archive would otherwise have a gap before the new base snapshot until the open segment is due.
         if settings.isArchiving, baseMaker.lastMadeAt != lastMadeAt { writer.endSegment() }
         for shipper in shippers {
-            for (item, error) in shipper.collect(stateIndex: inventory.contents.state.index, at: time) {
+            for (item, error) in shipper.collect(inventory.contents, at: time) {
                 if item == baseMaker.staged {
                     baseMaker.discardStaged()
                 } else {
@@ -261,7 +267,6 @@ package final class Archiver {
         let previous = status.destinations
         status.destinations = shippers.map { $0.status(contents, staged: baseMaker.staged, at: time.monotonic) }
         status.isReturnEnabled = settings.archiveRemote == nil ? nil : settings.returnsFromRemote
-        status.returnOutlook = shippers.last?.returnOutlook
         if let pruner { status.destinations[0].failures += pruner.failures }
         for (offset, destination) in status.destinations.enumerated() {
             let before = previous.first { $0.name == destination.name }
@@ -323,6 +328,9 @@ package final class Archiver {
     package var isDrained: Bool {
         !memberDirectory.isIntact || !baseMaker.isRunning && !shippers.contains(where: \.isRunning)
     }
+
+    /// Whether a file waits for the first listing of a store. That takes long in a large archive, although nothing fails.
+    package var awaitsFirstListing: Bool { shippers.contains(where: \.awaitsFirstListing) }
 
     /// Cancels the remaining work. No step may follow.
     package func finishShutdown() { for shipper in shippers { shipper.cancel(inventory.contents) } }

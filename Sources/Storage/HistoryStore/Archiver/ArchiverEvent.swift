@@ -15,7 +15,7 @@ package enum ArchiverEvent: Sendable {
     case baseMade(index: UInt64, bytes: Int)
     case baseFailed(StorageError, retrySeconds: Int64)
     case baseDoesNotFit(neededBytes: Int, allowedBytes: Int, isLimitedByDisk: Bool)
-    case shippingFailed(destination: String, HistoryFile, StorageError, retrySeconds: Int64)
+    case shippingFailed(destination: String, name: String, StorageError, retrySeconds: Int64)
     case archiveUnusable(StorageError)
     case remoteUnusable(StorageError)
     case remoteEmptied(String)
@@ -73,8 +73,8 @@ package enum ArchiverEvent: Sendable {
                 + "directory; \(isLimitedByDisk ? "provide \(4 * needed) bytes of free disk space and " : "")"
                 + "set --history-max-bytes to at least \(needed) (etclite_history_base_needed_bytes, which grows with tree.db), "
                 + "or use --archive-dir"
-        case .shippingFailed(let destination, let file, let error, let seconds):
-            "\(destination) failed for \(file.name): \(error); trying again in \(seconds) s"
+        case .shippingFailed(let destination, let name, let error, let seconds):
+            "\(destination) failed for \(name): \(error); trying again in \(seconds) s"
         case .archiveUnusable(let error): "--archive-dir failed, and files wait in member/history: \(error)"
         case .remoteUnusable(let error): "--archive-remote failed, which stops no write: \(error)"
         case .remoteEmptied(let remote):

@@ -19,6 +19,8 @@ package struct ArchiverHost {
     package let runCommand: Command
     package let freeze: Freeze
     package let report: (ArchiverEvent) -> Void
+    /// Returns the store for the value of `--archive-remote`.
+    package var remoteStore: (String) -> any ArchiveStore & Sendable = { Rclone($0) }
 
     package init(
         start: @escaping (ArchiverWork) -> Void, runCommand: @escaping Command, freeze: @escaping Freeze = { _ in nil },
@@ -50,7 +52,7 @@ package struct ArchiverTime: Sendable {
 /// Work that may take long or hang, and that therefore runs apart from the archiver's steps.
 package struct ArchiverWork: Sendable {
     package enum Kind: String, Sendable {
-        case base, archive, prune
+        case base, archive, audit, prune
     }
 
     package let kind: Kind

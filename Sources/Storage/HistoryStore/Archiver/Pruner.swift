@@ -57,7 +57,7 @@ struct Pruner {
         assert(choosing == nil && removing == nil, "archive: only one pruning runs at a time")
         guard !pruning.files.isEmpty else { return }
         removing = ArchiverJob(.prune, on: host) { (cancellation) throws(StorageError) in
-            try pruning.removeFiles(cancellation)
+            try pruning.removeFiles(from: ArchiveSource(cancellation: cancellation))
             return pruning
         }
     }

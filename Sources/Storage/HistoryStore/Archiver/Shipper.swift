@@ -4,28 +4,29 @@ import Primitives
 import StateStore
 import StorageFiles
 
-/// Passes closed segments and base snapshots to one destination in order, and retries until each has arrived.
+/// Passes closed segments and base snapshots to one `ArchiveStore` in order, and retries until each has arrived.
 ///
-/// In a directory, it skips the files of other members that it sees; see `ArchivePeers`. A command gets every file,
-/// because nothing shows where the same command leads on another host.
+/// In a directory, it skips the files of other members that it sees; see `ArchivePeers`. The other stores get every
+/// file, because nothing shows where the same command or remote leads on another host.
 final class Shipper {
-    enum Destination: Equatable {
-        case directory(String)
-        /// The text of `--archive-command` or, if rclone takes its place, of `--archive-remote`.
-        case command(String)
-    }
-
     private struct Running {
         let item: HistoryItem
+        let archived: HistoryFile
         let job: ArchiverJob<Delivery.Outcome>
+        /// Whether the member has started over since, so that the result does not count.
+        var isObsolete = false
     }
 
-    private let destination: Destination
+    private let store: any ArchiveStore & Sendable
     private let settings: HistorySettings
     private let identity: Identity
     private let host: ArchiverHost
     private let progressPath: String
     private let transfer: String
+    /// Nil for a command, which cannot be listed.
+    private let audit: ArchiveAudit?
+    /// Nil unless the store is a remote.
+    private let records: TimelineRecords?
     private var peers = ArchivePeers()
     /// The last files that this process has delivered. Skipped ones get no receipt, or two members could each count on
     /// the other.
@@ -34,19 +35,18 @@ final class Shipper {
     private var forgetting: Forgetting?
     private var hasReportedWithholding = false
     private var isPostponed = false
-    /// Whether the last failure was that the destination has another history.
+    /// Whether the last failure was that the archive has another history.
     private var isContradicted = false
-    private var tail: Delivery.Tail?
     private var logEndAtStart: UInt64 = 0
     private var caughtUpIndex: UInt64 = 0
     /// False while a shutdown or a `forget` waits for the archive.
     var mayWaitForPeers = true
     /// Whether the cluster admits no client until the remote has a base snapshot.
     var isFounding = false
-    /// Nil unless the destination is `--archive-remote`.
-    private var survey: RemoteSurvey?
     private(set) var progress = ArchiveProgress()
     private var running: [Running] = []
+    /// The file that only waits for a listing, if any.
+    private var waitingForListing: HistoryFile?
     private var backoff = Backoff(from: .seconds(1), to: .seconds(30))
     /// The earliest start of the next delivery, in monotonic nanoseconds.
     private var notBefore = MonotonicTime.min
@@ -54,49 +54,46 @@ final class Shipper {
     /// Whether the gap that retention is making has been counted.
     private var isDropping = false
     private var isStored = true
-    /// The check of the directory at the start, so that a failure does not wait for the first segment.
-    private var probe: ArchiverJob<Void>?
-    /// When the probe or the copy of a segment began, or was last reported as hanging.
+    /// When the directory last was idle or responded, or was reported as hanging.
     private var waitingSince = MonotonicTime.zero
 
     private static let hangSeconds = Int64(Failpoint.limit("ETCLITE_ARCHIVE_HANG_SECONDS", otherwise: 30))
 
+    /// - Parameter beganWithData: See `TimelineRecords.init`.
     init(
-        _ destination: Destination, _ settings: HistorySettings, directory: DataDirectory, identity: Identity,
-        host: ArchiverHost
+        _ store: any ArchiveStore & Sendable, _ settings: HistorySettings, directory: DataDirectory, identity: Identity,
+        beganWithData: Bool = false, host: ArchiverHost
     ) {
-        self.destination = destination
+        self.store = store
         self.settings = settings
         self.identity = identity
         self.host = host
-        var name = "dir"
-        if case .command = destination {
-            name = settings.archiveRemote == nil ? "command" : "remote"
-            survey = settings.archiveRemote.map {
-                RemoteSurvey(
-                    remote: $0, member: identity.member, interval: settings.archiveInterval, staging: directory.transfer
-                )
-            }
-        }
-        status = ArchiverStatus.Destination(name: name)
+        let mayFilesLeave = store.kind == .directory && settings.archiveCommand != nil
+        audit =
+            store.kind == .command
+            ? nil : ArchiveAudit(interval: settings.archiveInterval, mayFilesLeave: mayFilesLeave, host: host)
+        records = store.kind == .remote ? TimelineRecords(identity, beganWithData: beganWithData, host: host) : nil
+        status = ArchiverStatus.Destination(name: store.kind.rawValue)
         transfer = directory.transfer
         progressPath = "\(directory.history)/archive-\(status.name).progress"
     }
 
     var flag: String { "--archive-\(status.name)" }
 
-    private var text: String {
-        switch destination {
-        case .directory(let text), .command(let text): text
-        }
-    }
-
+    /// The value of that flag.
+    private var text: String { store.kind == .command ? settings.archiveCommand ?? "" : store.path }
     private var progressKey: String { "\(identity.cluster) \(identity.member) \(text)" }
     private var destinationHash: UInt64 { UInt64(ArchiveProgress.checksum([], "\(flag) \(text)")) }
 
-    /// Nil for a command, so that it has no peers.
+    private func site(of number: UInt32) -> ArchiveSite {
+        ArchiveSite(
+            store: store, timeline: Timeline(cluster: identity.cluster, number: number), member: identity.member,
+            transfer: transfer)
+    }
+
+    /// Only a directory has receipts, and so peers.
     func report(isAvailable: Bool) -> ArchiveReport? {
-        guard case .directory = destination else { return nil }
+        guard store.kind == .directory else { return records?.report }
         return ArchiveReport(
             destination: destinationHash, isAvailable: isAvailable && !isFailing && !isPostponed, receipts: receipts)
     }
@@ -106,13 +103,13 @@ final class Shipper {
         self.forgetting = forgetting
         caughtUpIndex = index
         if progress.firstEntry == 0 { startOver(after: index) }
-        // The members that were present have run their command for all that is forgotten, and the archive may be a
-        // clean one by now.
-        if case .command = destination, let entry = forgetting?.entry, entry > logEndAtStart, entry <= index,
+        // Without receipts, the members that were present have delivered all that is forgotten, and the archive may be
+        // a clean one by now.
+        if store.kind != .directory, let entry = forgetting?.entry, entry > logEndAtStart, entry <= index,
             !isWithholding
         {
             progress.firstEntry = entry + 1
-            store()
+            storeProgress()
         }
         if let forgetting, isWithholding, !hasReportedWithholding {
             host.report(.withheld(destination: flag, upTo: forgetting.upTo))
@@ -124,9 +121,13 @@ final class Shipper {
     private func startOver(after index: UInt64) {
         progress = ArchiveProgress()
         receipts = []
-        tail = nil
+        audit?.discardView()
+        for offset in running.indices {
+            running[offset].isObsolete = true
+            running[offset].job.cancellation.cancel()
+        }
         progress.firstEntry = index + 1
-        store()
+        storeProgress()
     }
 
     /// An archive that is older than a `forget` must get no gap, and a newer one must get nothing that was forgotten.
@@ -138,69 +139,30 @@ final class Shipper {
     }
 
     func updatePeers(_ reports: ArchiveMailbox.Incoming, index: UInt64, at now: MonotonicTime) {
+        records?.receive(reports)
         peers.update(reports, destination: destinationHash, index: index, at: now)
     }
 
     var hasPeers: Bool { !peers.isEmpty }
     var isFailing: Bool { backoff.isFailing }
-    var isRunning: Bool { !running.isEmpty }
-    var returnOutlook: ReturnOutlook? {
-        guard let survey, isFailing, survey.outlook != .twoHistories else { return survey?.outlook }
-        return isContradicted ? .otherTimeline : .unreachable
-    }
+    var isRunning: Bool { !running.isEmpty || waitingForListing != nil || records?.isRunning == true }
+    /// Whether a file waits for a listing, although the store has not failed so far.
+    var awaitsFirstListing: Bool { waitingForListing != nil && status.failures == 0 }
 
     /// No segment precedes the base snapshot of a founding, so that its timeline can be restored as soon as it exists.
-    var awaitsFirstBase: Bool { isFounding && survey != nil && progress.base == 0 }
+    var awaitsFirstBase: Bool { isFounding && store.kind == .remote && progress.base == 0 }
 
     /// Reads the progress of earlier processes, unless it is ahead of the Raft log because the databases were replaced.
     func load(logEnd: UInt64, at now: MonotonicTime) {
         logEndAtStart = logEnd
+        waitingSince = now
         let stored = ArchiveProgress(path: progressPath, key: progressKey)
-        if max(stored.end, stored.base) <= logEnd { progress = stored } else { store() }
-        guard case .directory(let archive) = destination else { return }
-        waitingSince = now
-        probe = ArchiverJob(.archive, on: host) { [isNew] (_) throws(StorageError) in
-            try Delivery.prepare(archive, isNew: isNew)
-        }
-    }
-
-    private var isNew: Bool { progress.end == 0 && progress.base == 0 }
-
-    /// Reports a failed probe, and a volume that hangs. A command has a timeout of its own.
-    private func checkDirectory(at now: MonotonicTime) {
-        guard case .directory(let archive) = destination else { return }
-        func report(_ error: StorageError) {
-            status.failures += 1
-            host.report(.archiveUnusable(error))
-        }
-        if let result = probe?.result {
-            probe = nil
-            if case .failure(let error) = result { report(error) }
-        }
-        guard probe != nil || running.contains(where: { !$0.item.file.isBase }),
-            now - waitingSince >= Self.hangSeconds * HistorySettings.second
-        else { return }
-        waitingSince = now
-        report(.failed("\(archive) has not responded for \(Self.hangSeconds) s; check its volume"))
-    }
-
-    /// Reports a listing that has failed, that has another history, or that lacks what was uploaded.
-    private func checkRemote(stateIndex: UInt64, at now: MonotonicTime) {
-        guard let remote = survey?.remote, running.isEmpty else { return }
-        do throws(StorageError) {
-            let lastIndex = max(logEndAtStart, stateIndex)
-            let lacksUploads = try survey?.collect(uploadedEnd: progress.end, lastIndex: lastIndex, at: now) == true
-            // Starting over would let a `forget` erase writes that no archive has.
-            guard lacksUploads, forgetting == nil else { return }
-            host.report(.remoteEmptied(remote))
-            startOver(after: stateIndex)
-        } catch { host.report(.remoteUnusable(error)) }
-        status.failures += 1
+        if max(stored.end, stored.base) <= logEnd { progress = stored } else { storeProgress() }
     }
 
     /// Without the progress, the next process archives some files again, and takes those that are gone by then for a
     /// gap.
-    private func store() {
+    private func storeProgress() {
         do throws(StorageError) {
             try FileOperations.makeDurableDirectory(FileOperations.directoryOf(progressPath), withParents: false)
             try progress.store(at: progressPath, key: progressKey)
@@ -211,46 +173,23 @@ final class Shipper {
         }
     }
 
-    /// Collects finished deliveries. Returns the local files that proved to be corrupt or missing.
-    func collect(stateIndex: UInt64, at time: ArchiverTime) -> [(item: HistoryItem, error: StorageError)] {
+    // MARK: Results
+
+    /// Collects finished jobs. Returns the local files that proved to be corrupt or missing.
+    func collect(_ contents: HistoryContents, at time: ArchiverTime) -> [(item: HistoryItem, error: StorageError)] {
         assert(
             running.count <= 1 || running.count == 2 && running[0].item.file.isBase != running[1].item.file.isBase,
             "archive: at most one segment and one base snapshot are on their way")
-        if !isStored { store() }
+        if !isStored { storeProgress() }
+        let now = time.monotonic
         var unusable: [(item: HistoryItem, error: StorageError)] = []
-        for delivery in running {
-            guard var result = delivery.job.result else { continue }
-            // Starting over would let the `forget` erase writes that no archive has.
-            if case .success(.filesMissing(let path)) = result, forgetting?.entry ?? 0 > caughtUpIndex {
-                result = .failure(
-                    .failed("\(path) lacks its files; mount its volume, or restart the member if you have emptied it"))
-            }
-            running.removeAll { $0.job === delivery.job }
-            isPostponed = false
-            switch result {
-            case .success(.archived(let substitutes, let tail)):
-                if let tail, !delivery.item.file.isBase {
-                    peers.separate = tail.separate
-                    self.tail = tail
-                }
-                record(delivery.item, substitutes: substitutes, at: time)
-            case .success(.filesMissing(let path)):
-                status.failures += 1
-                host.report(.archiveEmptied(path: path))
-                startOver(after: stateIndex)
-            case .success(.beginsAfterForgetting): startOver(after: stateIndex)
-            case .success(.postponed):
-                isPostponed = true
-                notBefore = time.monotonic + HistorySettings.second
-            case .failure where delivery.job.cancellation.isCancelled: break
-            case .failure(let error):
-                // The operator may repair the failure by moving files of the archive.
-                tail = nil
-                isContradicted = if case .rejected = error { true } else { false }
-                status.failures += 1
-                let seconds = backoff.recordFailure().components.seconds
-                notBefore = time.monotonic + seconds * HistorySettings.second
-                host.report(.shippingFailed(destination: flag, delivery.item.file, error, retrySeconds: seconds))
+        while let offset = running.firstIndex(where: { $0.job.result != nil }) {
+            let delivery = running.remove(at: offset)
+            guard let result = delivery.job.result, !delivery.isObsolete else { continue }
+            if !delivery.item.file.isBase { waitingSince = now }
+            do throws(StorageError) { take(try result.get(), of: delivery, contents, at: time) } catch {
+                if delivery.job.cancellation.isCancelled { continue }
+                fail(delivery.item.file.name, error, at: now)
                 switch error {
                 case .corrupted(let file, _, _), .removed(let file):
                     if file == delivery.item.path { unusable.append((delivery.item, error)) }
@@ -258,18 +197,110 @@ final class Shipper {
                 }
             }
         }
-        checkDirectory(at: time.monotonic)
-        checkRemote(stateIndex: stateIndex, at: time.monotonic)
+        switch records?.collect() {
+        case .success(let timeline):
+            audit?.handleTimelineRecord(of: timeline)
+            recover()
+        case .failure(let error): backOff("the record of its timeline", error, at: now)
+        case nil: break
+        }
+        collectAudit(contents, at: now)
+        reportHangingDirectory(at: now)
         return unusable
+    }
+
+    private func take(
+        _ outcome: Delivery.Outcome, of delivery: Running, _ contents: HistoryContents, at time: ArchiverTime
+    ) {
+        let item = delivery.item
+        isPostponed = false
+        switch outcome {
+        case .archived(let substitutes, let separate):
+            if !item.file.isBase { peers.separate = separate }
+            record(item, substitutes: substitutes, at: time)
+            audit?.handleDelivery(
+                of: delivery.archived, in: site(of: item.timeline).timeline, substitutes: substitutes,
+                isLast: !contents.segments.contains { awaits($0) && !$0.file.isOpen })
+        case .contradicted where item.timeline != contents.timeline:
+            // After `--force-new-cluster`, the file must not hold up the new timeline, which has its effects.
+            record(item, substitutes: [], at: time)
+        case .contradicted(let error):
+            fail(item.file.name, error, at: time.monotonic)
+            isContradicted = true
+        case .viewOutdated: audit?.discardView()
+        case .beginsAfterForgetting: startOver(after: contents.state.index)
+        case .postponed:
+            isPostponed = true
+            audit?.discardView()
+            notBefore = time.monotonic + HistorySettings.second
+        }
+    }
+
+    private func collectAudit(_ contents: HistoryContents, at now: MonotonicTime) {
+        let member = ArchiveAudit.Member(
+            timeline: site(of: contents.timeline).timeline, progress: progress,
+            lastIndex: max(logEndAtStart, contents.state.index))
+        let waiting = waitingForListing.take()
+        var finding = audit?.collect(for: member, at: now)
+        // Starting over would let the `forget` erase writes that no archive has.
+        if case .deliveriesLost(let directory) = finding, forgetting?.entry ?? 0 > caughtUpIndex {
+            finding = .notListed(
+                .failed("\(directory) lacks its files; put them back, or restart the member if you have emptied it"))
+        }
+        switch (finding, waiting) {
+        case (nil, _): break
+        case (.deliveriesLost(let directory), _):
+            status.failures += 1
+            host.report(store.kind == .directory ? .archiveEmptied(path: directory) : .remoteEmptied(directory))
+            startOver(after: contents.state.index)
+        case (.notListed(let error), let file?): fail(file.name, error, at: now)
+        case (.notListed(let error), nil), (.problem(let error), _): report(error)
+        }
+    }
+
+    /// Reports a volume that hangs. The other stores run programs, which have a time limit.
+    private func reportHangingDirectory(at now: MonotonicTime) {
+        let isBusy = audit?.isListing == true || running.contains { !$0.item.file.isBase }
+        guard store.kind == .directory, isBusy else {
+            waitingSince = now
+            return
+        }
+        guard now - waitingSince >= Self.hangSeconds * HistorySettings.second else { return }
+        waitingSince = now
+        report(.failed("\(store.path) has not responded for \(Self.hangSeconds) s; check its volume"))
+    }
+
+    /// Counts a failure that holds up no file so far.
+    private func report(_ error: StorageError) {
+        status.failures += 1
+        host.report(store.kind == .directory ? .archiveUnusable(error) : .remoteUnusable(error))
+    }
+
+    private func fail(_ name: String, _ error: StorageError, at now: MonotonicTime) {
+        // The operator may repair the failure by moving files of the archive.
+        audit?.discardView()
+        backOff(name, error, at: now)
+    }
+
+    private func recover() {
+        if isFailing { host.report(.shippingRecovered(destination: flag)) }
+        endBackoff()
+    }
+
+    private func backOff(_ name: String, _ error: StorageError, at now: MonotonicTime) {
+        isPostponed = false
+        isContradicted = false
+        status.failures += 1
+        let seconds = backoff.recordFailure().components.seconds
+        notBefore = now + seconds * HistorySettings.second
+        host.report(.shippingFailed(destination: flag, name: name, error, retrySeconds: seconds))
     }
 
     private func record(_ item: HistoryItem, substitutes: [HistoryFile], at time: ArchiverTime) {
         assert(
             !item.file.isOpen && item.timeline != Timeline.unassigned,
             "archive: only a closed file with a timeline is delivered")
-        if isFailing { host.report(.shippingRecovered(destination: flag)) }
-        endBackoff()
-        survey?.handleUpload(of: item, in: Timeline(cluster: identity.cluster, number: item.timeline))
+        recover()
         if !item.file.isBase {
             if item.start > progress.end, progress.end > 0 || isDropping {
                 if !isDropping { status.gaps += 1 }
@@ -287,8 +318,10 @@ final class Shipper {
             progress.add(substitutes, for: item, wallTime: time.wall)
             host.report(.archivedByPeer(item.file))
         }
-        store()
+        storeProgress()
     }
+
+    // MARK: Starting
 
     /// The oldest segment and the oldest base snapshot that the destination lacks, in log order.
     private func next(_ contents: HistoryContents, staged: HistoryItem?) -> [HistoryItem] {
@@ -313,7 +346,7 @@ final class Shipper {
     }
 
     private func mayWait(with item: HistoryItem, at time: ArchiverTime) -> Bool {
-        hasPeers && mayWaitForPeers && time.monotonic - item.writtenAt < settings.maxPeerWait
+        mayWaitForPeers && time.monotonic - item.writtenAt < settings.maxPeerWait
     }
 
     private func isLeftToPeer(_ item: HistoryItem, at time: ArchiverTime) -> Bool {
@@ -323,57 +356,81 @@ final class Shipper {
                 || progress.canSkipBases(of: item.timeline, wallTime: time.wall, interval: settings.archiveBaseInterval))
     }
 
-    /// Starts the next deliveries. The command runs for one file at a time. In the directory, segments do not wait for
-    /// a base snapshot, whose copy may take much longer than the archive interval.
+    /// Starts the next deliveries, and the audit if it is due.
     ///
     /// - Parameter previous: The destination that must have a file first.
     func start(_ contents: HistoryContents, staged: HistoryItem?, after previous: Shipper?, at time: ArchiverTime) {
-        let now = time.monotonic
-        guard now >= notBefore else { return }
-        let present = Timeline(cluster: identity.cluster, number: contents.timeline)
-        if !isFailing { survey?.startIfDue(for: present, progress, on: host, at: now) }
-        for item in next(contents, staged: staged) {
-            let isReady = !item.file.isOpen && item.timeline != Timeline.unassigned && previous?.awaits(item) != true
+        guard time.monotonic >= notBefore else { return }
+        let present = site(of: contents.timeline)
+        records?.update(contents, progress)
+        // The record follows the first file of the timeline, and precedes all others.
+        if let records, audit?.view != nil, progress.lastIndex(of: contents.timeline) != nil,
+            contents.timeline != Timeline.unassigned, !isRecorded(contents.timeline)
+        {
+            return records.addTimelineRecord(at: present, state: contents.state)
+        }
+        let items = next(contents, staged: staged)
+        for item in items where item.timeline == items[0].timeline {
             let substitutes = substitutes(for: item)
             if substitutes.isEmpty, item != staged, isLeftToPeer(item, at: time) {
                 if item.file.isBase, item.end <= progress.end {
                     progress.skip(base: item)
-                    store()
+                    storeProgress()
                 }
                 continue
             }
-            let delivery = Delivery(
-                item: item, timeline: Timeline(cluster: identity.cluster, number: item.timeline),
-                archive: settings.archiveDirectory, substitutes: substitutes,
-                lastIndex: max(logEndAtStart, contents.state.index, item.end),
-                reach: progress.timeline == item.timeline ? 0 : contents.endOfWindow(with: item),
-                forgottenUpTo: item.isErased(by: forgetting) ? forgetting?.upTo : nil,
-                mayPostpone: mayWait(with: item, at: time))
-            switch destination {
-            case .directory(let archive):
-                guard isReady, !running.contains(where: { $0.item.file.isBase == item.file.isBase }) else { continue }
-                // A command may move the files away.
-                let expected = settings.archiveCommand == nil ? progress.lastIndex(of: item.timeline) : nil
-                if !item.file.isBase { waitingSince = now }
-                let newest = peers.files(of: item.timeline).compactMap(\.last)
-                let job = ArchiverJob(.archive, on: host) { [isNew, tail] (cancellation) throws(StorageError) in
-                    try Delivery.prepare(archive, isNew: isNew)
-                    return try delivery.copy(
-                        into: archive, expecting: expected, tail: tail, peerFiles: newest, cancellation)
-                }
-                running.append(Running(item: item, job: job))
-            case .command:
-                guard isReady, running.isEmpty else { return }
-                let isReturning = isFounding && settings.returnsFromRemote
-                let upload = survey?.upload(delivery, tail: tail, present: present, isReturning: isReturning)
-                let job = ArchiverJob(.archive, on: host) {
-                    [transfer, command = host.runCommand] (cancellation) throws(StorageError) in
-                    if let upload { return try upload(cancellation) }
-                    return try delivery.run(command, staging: transfer, cancellation)
-                }
-                running.append(Running(item: item, job: job))
+            let isReady = !item.file.isOpen && item.timeline != Timeline.unassigned && previous?.awaits(item) != true
+            if isReady, running.allSatisfy({ mayOverlap($0.item, item) }) {
+                startDelivery(of: item, substitutes: substitutes, contents, at: time)
+            }
+            guard store.kind == .directory || isRecorded(item.timeline) else { break }
+        }
+        if !isFailing { audit?.startIfDue(at: present, progress, now: time.monotonic) }
+    }
+
+    /// Whether the archive is known to have all the records that the timeline needs. Nothing is known of a command.
+    private func isRecorded(_ timeline: UInt32) -> Bool {
+        audit?.recorded.contains(site(of: timeline).timeline) ?? false
+    }
+
+    /// A segment does not wait for a base snapshot, whose transfer may take much longer than the archive interval.
+    ///
+    /// That holds only within a timeline that has its records. Otherwise a `seen` record could name too early an end of
+    /// the timeline before it. The command runs for one file at a time.
+    private func mayOverlap(_ started: HistoryItem, _ item: HistoryItem) -> Bool {
+        started.file.isBase != item.file.isBase && started.timeline == item.timeline && isRecorded(item.timeline)
+    }
+
+    private func startDelivery(
+        of item: HistoryItem, substitutes: [HistoryFile], _ contents: HistoryContents, at time: ArchiverTime
+    ) {
+        var delivery = Delivery(item: item, site: site(of: item.timeline))
+        if let audit {
+            guard let view = audit.takeView(at: delivery.site, progress) else {
+                waitingForListing = item.file
+                return
+            }
+            delivery.view = view
+            // A founder has recorded the other timelines itself, and has not seen what they have uploaded since.
+            if item.timeline == contents.timeline, !(isFounding && settings.returnsFromRemote) {
+                delivery.records = records?.seenRecords(missingFrom: view, isRecorded: isRecorded(item.timeline)) ?? []
             }
         }
+        delivery.isFirst = progress.isEmpty
+        if store.kind != .directory, let archive = settings.archiveDirectory {
+            delivery.copyPath = "\(archive)/\(delivery.site.timeline)/\(item.file.compressed.name)"
+        }
+        delivery.substitutes = substitutes
+        delivery.peerFiles = peers.files(of: item.timeline).compactMap(\.last)
+        delivery.lastIndex = max(logEndAtStart, contents.state.index, item.end)
+        // Nothing can have been pruned from a timeline that is being founded.
+        if !isFounding { delivery.reach = progress.timeline == item.timeline ? 0 : contents.endOfWindow(with: item) }
+        delivery.forgottenUpTo = item.isErased(by: forgetting) ? forgetting?.upTo : nil
+        delivery.mayPostpone = mayWait(with: item, at: time)
+        let job = ArchiverJob(.archive, on: host) { [delivery] (cancellation) throws(StorageError) in
+            try delivery.run(cancellation)
+        }
+        running.append(Running(item: item, archived: delivery.archived, job: job))
     }
 
     /// Called for a file that retention has removed. An open file keeps its space, so its delivery must end.
@@ -393,7 +450,8 @@ final class Shipper {
 
     /// Ends the deliveries of a process that stops.
     func cancel(_ contents: HistoryContents) {
-        survey?.cancel()
+        audit?.cancel()
+        records?.cancel()
         for delivery in running { delivery.job.cancellation.cancel() }
         guard let segment = contents.segments.first(where: awaits) else { return }
         host.report(.unarchivedAtShutdown(destination: flag, first: max(segment.start, progress.end) + 1))
@@ -406,7 +464,14 @@ final class Shipper {
         status.time = progress.endTime
         // The lag covers only the files that still wait, so it says nothing about entries that have been dropped.
         let isContinued = max(progress.end, progress.base) >= contents.window().start.index
-        status.isRestorable = progress.isRestorable && isContinued && survey?.outlook != .twoHistories
+        let startsWithBase = progress.end == 0 && progress.base > 0 && progress.baseTimeline == contents.timeline
+        status.outlook = audit?.outlook
+        if audit != nil, isFailing, status.outlook != .twoHistories {
+            status.outlook = isContradicted ? .otherTimeline : .unreachable
+        }
+        status.isRestorable =
+            (progress.isRestorable || startsWithBase) && isContinued && status.outlook != .twoHistories
+        status.hasTimelineRecord = records != nil && isRecorded(contents.timeline)
         status.baseIndex = progress.base
         status.lag = next(contents, staged: staged).map { now - $0.createdAt }.max() ?? 0
         return status

@@ -1,5 +1,4 @@
 import History
-import Raft
 import StateStore
 import StorageFiles
 
@@ -28,19 +27,17 @@ package struct RemoteListing: Sendable {
     package private(set) var foreignName: String?
     /// The revisions of the `timeline` records.
     package private(set) var recordedRevisions: [Timeline: UInt64] = [:]
-    private var files: [Timeline: [HistoryFile]] = [:]
     private var records: Set<RemoteRecord> = []
     private var seenEnds: [Timeline: [Timeline: UInt64]] = [:]
     private var lastChoice: UInt64 = 0
-    let count: Int
 
-    /// - Parameter names: That of a directory ends with a slash.
-    package init(names: some Collection<String>) {
-        count = names.count
+    package init(_ listing: ArchiveListing) {
+        // Files that an archive command has encrypted, if the archive began with one.
+        var encoded: [Timeline?: [HistoryFile]] = [:]
         // Newer versions of rclone leave such a file when an upload is interrupted.
-        for name in names where !name.hasSuffix(".partial") {
-            if let file = HistoryFile(name: name) ?? HistoryFile(extendedName: name), let timeline = file.prefix {
-                files[timeline, default: []].append(file)
+        for name in listing.otherNames where !name.hasSuffix(".partial") {
+            if let file = HistoryFile(extendedName: name) {
+                encoded[file.prefix, default: []].append(file)
             } else if let record = RemoteRecord(name: name) {
                 add(record)
             } else if let timeline = Archive.timeline(packedIn: String(name.prefix { $0 != "/" })) {
@@ -49,7 +46,17 @@ package struct RemoteListing: Sendable {
                 foreignName = min(name, foreignName ?? name)
             }
         }
-        for (timeline, files) in files { measure(timeline, files) }
+        for prefix in Set(listing.prefixes + encoded.keys) {
+            var files = listing[prefix].map(\.file)
+            if let encoded = encoded[prefix] { files = (files + encoded).sorted { $0.isOrdered(before: $1) } }
+            guard let timeline = prefix else {
+                foreignName = foreignName ?? files.first?.name
+                continue
+            }
+            let extent = ListedExtent(files)
+            ends[timeline] = extent.end
+            restorableEnds[timeline] = extent.restorableEnd
+        }
     }
 
     private mutating func add(_ record: RemoteRecord) {
@@ -66,23 +73,7 @@ package struct RemoteListing: Sendable {
         }
     }
 
-    private mutating func measure(_ timeline: Timeline, _ files: [HistoryFile]) {
-        var end: UInt64 = 0
-        var isRestorable = true
-        for file in files.sorted(by: { $0.start < $1.start }) {
-            isRestorable = file.isBase || isRestorable && file.start <= end
-            end = max(end, min(file.end, UInt64(Int64.max)))
-            if isRestorable { restorableEnds[timeline] = end }
-        }
-        ends[timeline] = end
-    }
-
     package var timelines: [Timeline] { ends.keys.sorted { $0.description < $1.description } }
-
-    /// The last index in the segments that one member has uploaded; 0 if there are none.
-    func end(of timeline: Timeline, from member: MemberID) -> UInt64 {
-        files[timeline]?.filter { !$0.isBase && $0.member == member }.map(\.end).max() ?? 0
-    }
 
     /// Whether the archive has nothing, except perhaps its mark.
     package var isUnused: Bool { ends.isEmpty && foreignName == nil && records.isSubset(of: [.newArchive]) }
@@ -113,14 +104,20 @@ package struct RemoteListing: Sendable {
         }
     }
 
-    /// The effect of a return on the cluster that has this timeline now.
-    package func outlook(for timeline: Timeline) -> ReturnOutlook {
+    /// The `seen` records for the timelines that this one has not seen at all. If another has grown since it was seen,
+    /// it has writes that this one lacks, and a person must choose.
+    func neverSeen(by timeline: Timeline) -> [RemoteRecord] {
+        timelines.filter { $0 != timeline && end(of: $0, seenBy: timeline) == nil }.map {
+            .seen(by: timeline, other: $0, end: ends[$0] ?? 0)
+        }
+    }
+
+    /// The reason why a return would not choose the end of this timeline; nil if it would.
+    func rivalry(for timeline: Timeline) -> RestoreOutlook? {
         switch verdict {
-        case .startEmpty, .noData: return .empty
-        case .noLatestTimeline: return .noLatestTimeline
-        case .restore(let target):
-            guard target == Target(timeline: timeline) else { return .otherTimeline }
-            return restorableEnds[timeline] == ends[timeline] ? .clear : .gap
+        case .startEmpty, .noData: .empty
+        case .noLatestTimeline: .noLatestTimeline
+        case .restore(let target): target == Target(timeline: timeline) ? nil : .otherTimeline
         }
     }
 
@@ -136,13 +133,23 @@ package struct RemoteListing: Sendable {
             + unseen(by: timeline)
     }
 
-    /// The last choice, unless it has lapsed. There are several if people chose at the same moment.
-    private var chosenTargets: [Target] {
-        records.compactMap { record -> Target? in
+    /// The last choice. There are several if people chose at the same moment.
+    private var lastChoices: [(target: Target, hasLapsed: Bool)] {
+        records.compactMap { record in
             guard case .chosen(lastChoice, let timeline, let index, let recorded) = record else { return nil }
             let target = Target(timeline: timeline, index: index == 0 ? nil : index)
-            return recorded == digest(for: target) ? target : nil
+            return (target, recorded != digest(for: target))
         }
+    }
+
+    private var chosenTargets: [Target] { lastChoices.filter { !$0.hasLapsed }.map(\.target) }
+
+    /// The last choice, if the archive has changed before it was carried out. Nil once a later timeline has replaced the
+    /// chosen one, because every return ends its choice that way.
+    package var lapsedChoice: Target? {
+        guard chosenTargets.isEmpty, let choice = lastChoices.first?.target else { return nil }
+        if case .restore(let latest) = verdict, latest.timeline != choice.timeline { return nil }
+        return choice
     }
 
     /// Covers the ends of all timelines of which the target discards something.

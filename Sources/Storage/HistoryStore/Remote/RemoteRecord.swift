@@ -5,7 +5,7 @@ package enum RemoteRecord: Hashable, Sendable {
     case newArchive
     /// When `by` replaced the other timeline, or a person chose it, the other ended at this index.
     case seen(by: Timeline, other: Timeline, end: UInt64)
-    /// The timeline has all its `seen` records, and data up to this v3 revision or v2 index.
+    /// The timeline has data, and has reached this v3 revision or v2 index.
     case timeline(Timeline, revision: UInt64)
     /// The index 0 stands for the end of the timeline.
     case chosen(number: UInt64, Timeline, index: UInt64, digest: UInt64)

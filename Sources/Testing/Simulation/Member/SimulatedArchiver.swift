@@ -83,7 +83,7 @@ final class SimulatedArchiver {
     /// Runs a step, and schedules the next one and the new work.
     func run() throws(StorageError) {
         try step(skipping: 0)
-        for _ in 0..<takeWork() {
+        for _ in takeWork() {
             loop.run(after: loop.random.skewed(1_000...3_000_000)) { (member) throws(StorageError) in
                 try member.archiver?.runWork()
             }
@@ -99,21 +99,22 @@ final class SimulatedArchiver {
         writer.endSegment()
         var rounds: Int64 = 0
         var idleRounds: Int = 0
-        while idleRounds < 2 {
+        // An audit is due in each round, and a delivery may have to wait for two of them.
+        while idleRounds < 4 {
             while !pending.isEmpty { try runWork() }
             rounds += 1
             try step(skipping: rounds * 601 * HistorySettings.second)
-            idleRounds = takeWork() == 0 ? idleRounds + 1 : 0
+            idleRounds = takeWork().allSatisfy { $0.kind == .audit } ? idleRounds + 1 : 0
             guard rounds < 1000 else {
                 return world.checks.report("restorable archive", "the archiver of \(loop.id) never finishes")
             }
         }
     }
 
-    private func takeWork() -> Int {
+    private func takeWork() -> [ArchiverWork] {
         defer { outbox.work = [] }
         pending += outbox.work
-        return outbox.work.count
+        return outbox.work
     }
 
     private func step(skipping nanoseconds: Int64) throws(StorageError) {

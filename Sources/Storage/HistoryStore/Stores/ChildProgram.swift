@@ -7,7 +7,6 @@ package struct ChildProgram {
     struct Outcome {
         /// As `waitpid` gives it.
         fileprivate var status: Int32 = 0
-        var output: [UInt8] = []
         /// The end of the standard error.
         var messages: [UInt8] = []
 
@@ -29,7 +28,7 @@ package struct ChildProgram {
     /// The time limit. A program without one shares the caller's terminal, and is interrupted from there.
     let seconds: Int?
     /// False adds the standard output to `messages`.
-    var keepsOutput = false
+    var separatesOutput = false
 
     static let minSeconds = Failpoint.limit("ETCLITE_ARCHIVE_COMMAND_SECONDS", otherwise: 120)
     private static let maxMessageBytes = 16 << 10
@@ -52,7 +51,12 @@ package struct ChildProgram {
     }
 
     /// Blocks until the program has ended.
-    func run(_ cancellation: CancellationToken) throws(StorageError) -> Outcome {
+    ///
+    /// - Parameter readLine: Gets each line of the standard output as it arrives, if that is separated. An error ends
+    ///   the program.
+    func run(_ cancellation: CancellationToken, readLine: (ArraySlice<UInt8>) throws(StorageError) -> Void = { _ in })
+        throws(StorageError) -> Outcome
+    {
         Self.runningCount.withLock { $0 += 1 }
         defer { Self.runningCount.withLock { $0 -= 1 } }
         // The writing ends stay open here too, so that `poll` waits when the program has closed them.
@@ -60,20 +64,37 @@ package struct ChildProgram {
         defer { for end in output { close(end) } }
         let messages = try makeChannel()
         defer { for end in messages { close(end) } }
-        let pid = try spawn(output: keepsOutput ? output[1] : messages[1], messages: messages[1])
+        let pid = try spawn(output: separatesOutput ? output[1] : messages[1], messages: messages[1])
         let start = SuspendingClock.now
         var outcome = Outcome()
+        var hasEnded = false
+        defer {
+            if !hasEnded {
+                kill(seconds == nil ? pid : -pid, SIGKILL)
+                waitpid(pid, nil, 0)
+            }
+        }
+        var unread: [UInt8] = []
         while true {
-            let ended = waitpid(pid, &outcome.status, WNOHANG)
-            guard ended >= 0 else { throw .failed("cannot wait for \(label): \(FileOperations.errorText(errno))") }
-            while let bytes = Self.read(output[0]) { outcome.output += bytes }
+            if !hasEnded {
+                let result = waitpid(pid, &outcome.status, WNOHANG)
+                hasEnded = result != 0
+                guard result >= 0 else { throw .failed("cannot wait for \(label): \(FileOperations.errorText(errno))") }
+            }
             if let bytes = Self.read(messages[0]) {
                 outcome.messages = Array((outcome.messages + bytes).suffix(Self.maxMessageBytes))
             }
-            if ended != 0 { return outcome }
+            if let bytes = Self.read(output[0]) {
+                unread += bytes
+                let end = unread.lastIndex(of: UInt8(ascii: "\n")).map { $0 + 1 } ?? 0
+                for line in unread[..<end].split(separator: UInt8(ascii: "\n")) { try readLine(line) }
+                unread.removeFirst(end)
+            } else if hasEnded {
+                if !unread.isEmpty { try readLine(unread[...]) }
+                return outcome
+            }
+            if hasEnded { continue }
             if let seconds, cancellation.isCancelledAfterPause() || SuspendingClock.now > start + .seconds(seconds) {
-                kill(-pid, SIGKILL)
-                waitpid(pid, nil, 0)
                 let reason =
                     cancellation.isCancelled ? "was cancelled" : "did not end within \(seconds) s and was killed"
                 throw .failed("\(label) \(reason)")

@@ -4,11 +4,12 @@ import Glibc
 struct RcloneEnvironment: Sendable {
     private let inherited: [String: String]
 
-    /// The beginnings of the options that print secrets, hide errors or files, or report a transfer that did not happen.
+    /// The beginnings of the options that print secrets, hide errors or files, replace a file unseen, or misreport
+    /// a transfer.
     private static let droppedOptions = [
         "VERBOSE", "QUIET", "LOG_", "SYSLOG", "USE_JSON_LOG", "DUMP", "PROGRESS", "STATS", "DRY_RUN", "INTERACTIVE",
         "INCLUDE", "EXCLUDE", "FILTER", "FILES_", "MIN_AGE", "MAX_AGE", "MIN_SIZE", "MAX_SIZE", "MAX_DEPTH",
-        "IGNORE_EXISTING",
+        "IGNORE_EXISTING", "NO_CHECK_DEST", "ERROR_ON_NO_TRANSFER",
     ]
     /// With rclone's own defaults, an outage would be silent for many minutes.
     private static let defaults = [

@@ -1,0 +1,277 @@
+import Codec
+import History
+import Raft
+import StateStore
+import StorageFiles
+
+/// A member's checks of an archive that can be listed: a directory or a remote.
+///
+/// From time to time, and whenever a delivery needs a new `ArchiveView`, it lists the archive and asks three questions.
+/// Does it still have what this member has delivered? Does it have entries with this member's ID that the member has
+/// never had? Do the segments that overlap agree? One job runs at a time, because a listing takes much memory. Confined
+/// to the archiver's thread. See "The audit" in docs/architecture/remote-archive.md.
+final class ArchiveAudit {
+    enum Finding {
+        /// The archive lacks what this member has delivered, as after it was emptied or its volume was unmounted.
+        case deliveriesLost(directory: String)
+        /// There is no view, so nothing can be delivered.
+        case notListed(StorageError)
+        /// Stops no delivery.
+        case problem(StorageError)
+    }
+
+    /// The member, as far as the checks depend on it.
+    struct Member {
+        let timeline: Timeline
+        let progress: ArchiveProgress
+        /// The last entry that it has had.
+        let lastIndex: UInt64
+    }
+
+    /// The conclusions from one listing.
+    private struct Survey: Sendable {
+        var view: ArchiveView
+        var outlook = RestoreOutlook.clear
+        var hasLostDeliveries = false
+        var isRecorded = true
+        var overlaps: [SegmentOverlap] = []
+        /// The index of the base snapshot from which a restore would start.
+        var base: UInt64 = 0
+        var nameCount = 0
+    }
+
+    private enum Stage {
+        /// The progress is that of the start, because the listing may lack what was delivered since.
+        case listing(ArchiverJob<Survey>, ArchiveSite, ArchiveProgress)
+        /// The outlook holds if no overlap has two histories.
+        case comparing(ArchiverJob<Set<SegmentOverlap>>, RestoreOutlook?)
+    }
+
+    private let interval: Int64
+    /// Whether an archive command may take files out of the directory, so that a missing one is no fault.
+    private let mayFilesLeave: Bool
+    private let host: ArchiverHost
+    private var stage: Stage?
+    /// The start of the next listing. It is `max` while one runs, unless a delivery has outdated that one.
+    private var dueAt = MonotonicTime.min
+    /// Nil until a listing has succeeded, and after `discardView`.
+    private(set) var view: ArchiveView?
+    /// Whether a delivery has begun with `view`. A later listing may lack its file, and so does not replace the view.
+    private var isViewInUse = false
+    /// The overlaps of the last listing that need not be fetched again.
+    private var settled: Set<SegmentOverlap> = []
+    /// The timelines that are known to have their `timeline` record, or to need none.
+    private(set) var recorded: Set<Timeline> = []
+    /// For the member's present timeline; nil until it is known.
+    private(set) var outlook: RestoreOutlook?
+
+    init(interval: Int64, mayFilesLeave: Bool, host: ArchiverHost) {
+        self.interval = min(interval, 3600 * HistorySettings.second)
+        self.mayFilesLeave = mayFilesLeave
+        self.host = host
+    }
+
+    var isListing: Bool { if case .listing = stage { true } else { false } }
+
+    // MARK: The view
+
+    /// Returns the view for a delivery that begins now. If there is none for its timeline, starts the listing for one.
+    func takeView(at site: ArchiveSite, _ progress: ArchiveProgress) -> ArchiveView? {
+        if let view, view.timeline == site.timeline {
+            isViewInUse = true
+            return view
+        }
+        if view != nil { discardView() }
+        startListing(at: site, progress)
+        return nil
+    }
+
+    /// Makes the next delivery wait for a listing that begins after now.
+    func discardView() {
+        view = nil
+        isViewInUse = false
+        cancel()
+    }
+
+    /// - Parameter isLast: Whether no other file waits, so that the outlook may have changed.
+    func handleDelivery(of file: HistoryFile, in timeline: Timeline, substitutes: [HistoryFile], isLast: Bool) {
+        if view?.timeline == timeline { view?.add(file, substitutes: substitutes) }
+        if file.isBase || isLast && [nil, .empty, .gap, .unreachable].contains(outlook) { dueAt = .min }
+    }
+
+    func handleTimelineRecord(of timeline: Timeline) { recorded.insert(timeline) }
+
+    // MARK: Listing
+
+    func startIfDue(at site: ArchiveSite, _ progress: ArchiveProgress, now: MonotonicTime) {
+        if now >= dueAt, site.timeline.number != Timeline.unassigned { startListing(at: site, progress) }
+    }
+
+    private func startListing(at site: ArchiveSite, _ progress: ArchiveProgress) {
+        guard stage == nil else { return }
+        dueAt = .max
+        let job = ArchiverJob(.audit, on: host) { [mayFilesLeave] (cancellation) throws(StorageError) in
+            try site.store.prepare(isNew: progress.isEmpty)
+            return try Self.survey(site, mayFilesLeave ? ArchiveProgress() : progress, cancellation)
+        }
+        stage = .listing(job, site, progress)
+    }
+
+    private static func survey(_ site: ArchiveSite, _ progress: ArchiveProgress, _ cancellation: CancellationToken)
+        throws(StorageError) -> Survey
+    {
+        let timeline = site.timeline
+        let listing = try site.store.list(site.directory, cancellation)
+        let entries = listing[site.prefix]
+        let delivered = progress.lastIndex(of: timeline.number)
+        var survey = Survey(view: ArchiveView(timeline, entries, member: site.member, delivered: delivered))
+        let extent = ListedExtent(entries.lazy.map(\.file))
+        let readable = entries.lazy.filter { !$0.isCold }
+        survey.hasLostDeliveries =
+            delivered != nil && survey.view.anchor == nil
+            || progress.timeline == timeline.number && progress.end > 0 && progress.isRestorable
+                && extent.restorableEnd ?? 0 < progress.end
+        survey.overlaps = SegmentOverlap.all(among: readable)
+        survey.base = extent.base
+        survey.nameCount = listing.count
+        let rivalry: RestoreOutlook?
+        if site.store.kind == .remote {
+            let remote = RemoteListing(listing)
+            survey.isRecorded = remote.recordedRevisions[timeline] != nil
+            survey.view.unseen = remote.neverSeen(by: timeline)
+            rivalry = remote.rivalry(for: timeline)
+        } else if entries.first?.file.start == 0 {
+            // A directory has no records, and a restore asks for the timeline whenever there are several. That is only
+            // a conflict if this one began with an empty store, and so continues none of the others.
+            let names = try site.store.list(site.store.path, cancellation).otherNames
+            rivalry = names.compactMap { Timeline($0) }.contains { $0 != timeline } ? .noLatestTimeline : nil
+        } else {
+            rivalry = entries.isEmpty ? .empty : nil
+        }
+        if let rivalry {
+            survey.outlook = rivalry
+        } else if extent.restorableEnd != extent.end {
+            survey.outlook = .gap
+        } else if ListedExtent(readable.map(\.file)).restorableEnd != extent.end {
+            survey.outlook = .coldStorage
+        }
+        return survey
+    }
+
+    // MARK: Results
+
+    /// Collects a finished job.
+    func collect(for member: Member, at now: MonotonicTime) -> Finding? {
+        switch stage {
+        case .listing(let job, let site, let progress):
+            guard let result = job.result else { return nil }
+            stage = nil
+            var intervals = 1
+            defer { dueAt = min(dueAt, now + Int64(intervals) * interval) }
+            if job.cancellation.isCancelled { return nil }
+            do throws(StorageError) {
+                let survey = try result.get()
+                // A request lists about 1,000 names, so the listings cost about as many requests as the uploads.
+                intervals = min(1 + survey.nameCount / 1000, survey.outlook == .clear ? 60 : 5)
+                return take(survey, of: site, listedWith: progress, for: member)
+            } catch {
+                update(.unreachable)
+                return view == nil ? .notListed(error) : .problem(error)
+            }
+        case .comparing(let job, let listed):
+            guard let result = job.result else { return nil }
+            stage = nil
+            if job.cancellation.isCancelled {
+                dueAt = .min
+                return nil
+            }
+            do throws(StorageError) {
+                settled.formUnion(try result.get())
+                outlook = listed
+                return nil
+            } catch {
+                if case .rejected = error { outlook = .twoHistories } else { update(.unreachable) }
+                dueAt = min(dueAt, now + interval)
+                return .problem(error)
+            }
+        case nil: return nil
+        }
+    }
+
+    /// Only a comparison that succeeds ends a known conflict.
+    private func update(_ new: RestoreOutlook?) { if outlook != .twoHistories { outlook = new } }
+
+    private func take(_ survey: Survey, of site: ArchiveSite, listedWith progress: ArchiveProgress, for member: Member)
+        -> Finding?
+    {
+        let isPresent = site.timeline == member.timeline
+        if survey.isRecorded { recorded.insert(site.timeline) } else { recorded.remove(site.timeline) }
+        guard !survey.hasLostDeliveries else {
+            if isPresent { outlook = survey.outlook == .clear ? .gap : survey.outlook }
+            view = nil
+            isViewInUse = false
+            return .deliveriesLost(directory: site.directory)
+        }
+        if !isViewInUse { view = survey.view }
+        guard isPresent else { return nil }
+        // A segment of this member that it does not remember may have another history. The next delivery compares it.
+        let isKnown = progress.lastIndex(of: site.timeline.number) != nil && survey.view.ownEnd <= member.progress.end
+        // Before its first delivery an archive may well be empty, but a fault that is known stays one.
+        var listed = isKnown || survey.outlook != .clear && survey.outlook == outlook ? survey.outlook : nil
+        if mayFilesLeave, listed == .empty || listed == .gap { listed = nil }
+        // An idle member has no delivery that would notice this.
+        let conflict = survey.view.conflict(withLogEndingAt: max(member.progress.end, member.lastIndex), at: site)
+        if conflict != nil {
+            listed = .otherTimeline
+            update(listed)
+        }
+        settled.formIntersection(survey.overlaps)
+        let unsettled = survey.overlaps.filter { !settled.contains($0) }
+        if unsettled.isEmpty {
+            outlook = listed
+        } else {
+            let job = ArchiverJob(.audit, on: host) { [base = survey.base] (cancellation) throws(StorageError) in
+                try Self.compare(unsettled, at: site, base: base, cancellation)
+            }
+            stage = .comparing(job, listed)
+        }
+        return conflict.map(Finding.problem)
+    }
+
+    /// Returns the overlaps that need not be compared again.
+    ///
+    /// - Throws: `rejected` if one has two histories, and `failed` if that could not be found out.
+    private static func compare(
+        _ overlaps: [SegmentOverlap], at site: ArchiveSite, base: UInt64, _ cancellation: CancellationToken
+    ) throws(StorageError) -> Set<SegmentOverlap> {
+        var settled: Set<SegmentOverlap> = []
+        for overlap in overlaps.reversed() {
+            var hasOneHistory = true
+            do throws(StorageError) { hasOneHistory = try overlap.hasOneHistory(at: site, cancellation) } catch {
+                // A restore does without a file that precedes its base snapshot, and does not use a corrupt one.
+                let isNeeded = overlap.index > base
+                guard !cancellation.isCancelled, !isNeeded || error.isCorruption else {
+                    throw .failed("two overlapping segments of \(site.directory) could not be compared: \(error)")
+                }
+                if isNeeded { continue }
+            }
+            guard hasOneHistory else {
+                throw .rejected(
+                    "\(overlap.earlier.file.name) and \(overlap.later.file.name) in \(site.directory) have different "
+                        + "histories for the same indexes, so the archive cannot be restored. A clone or an old copy of "
+                        + "the data directory has written there; stop any clone, and "
+                        + site.store.adviceOnConflict(in: site.directory))
+            }
+            settled.insert(overlap)
+        }
+        return settled
+    }
+
+    func cancel() {
+        switch stage {
+        case .listing(let job, _, _): job.cancellation.cancel()
+        case .comparing(let job, _): job.cancellation.cancel()
+        case nil: break
+        }
+    }
+}

@@ -1,0 +1,42 @@
+import Raft
+import StateStore
+import StorageFiles
+
+/// Two archived segments with one member's ID that have an entry's index in common.
+///
+/// A member that applies entries again after a crash leaves such a pair, and its files agree. If they do not, two
+/// copies of the member have written to one archive, and the timeline cannot be restored. See "Two histories" in
+/// docs/architecture/remote-archive.md.
+struct SegmentOverlap: Hashable, Sendable {
+    let earlier: ArchiveListing.Entry
+    let later: ArchiveListing.Entry
+
+    /// The last index that both have.
+    var index: UInt64 { min(earlier.file.end, later.file.end) }
+
+    /// Pairs each segment with the one of its member that reaches furthest into it.
+    ///
+    /// - Parameter entries: Those of one timeline, in the order of the log.
+    static func all(among entries: some Sequence<ArchiveListing.Entry>) -> [SegmentOverlap] {
+        var furthest: [MemberID: ArchiveListing.Entry] = [:]
+        var overlaps: [SegmentOverlap] = []
+        for entry in entries where !entry.file.isBase && !entry.file.isOpen {
+            let previous = furthest[entry.file.member]
+            if let previous, entry.file.start < previous.file.end {
+                overlaps.append(SegmentOverlap(earlier: previous, later: entry))
+            }
+            if entry.file.end > previous?.file.end ?? 0 { furthest[entry.file.member] = entry }
+        }
+        return overlaps
+    }
+
+    /// Fetches both files, and compares them.
+    ///
+    /// - Throws: `corrupted` if one of them is.
+    func hasOneHistory(at site: ArchiveSite, _ cancellation: CancellationToken) throws(StorageError) -> Bool {
+        let first = try ArchivedCopy(earlier, at: site, scratch: site.scratchPath("earlier"), cancellation)
+        let second = try ArchivedCopy(later, at: site, scratch: site.scratchPath("later"), cancellation)
+        defer { withExtendedLifetime((first, second)) {} }
+        return try first.segment().hasSameHistory(as: second.segment())
+    }
+}

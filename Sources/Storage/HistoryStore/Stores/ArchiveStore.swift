@@ -1,0 +1,98 @@
+import StateStore
+import StorageFiles
+
+/// The storage that holds an archive: a directory, a remote of rclone, or a shell command.
+///
+/// A store only moves files. The rules that keep an archive restorable are above it, in `Delivery` and `ArchiveAudit`,
+/// and are the same for all stores. All calls block. See "Stores" in docs/architecture/remote-archive.md.
+package protocol ArchiveStore {
+    /// The archive's directory, or what stands for it in messages.
+    var path: String { get }
+    var kind: ArchiveStoreKind { get }
+
+    /// Throws unless files can be put there, as far as that is known without trying.
+    ///
+    /// - Parameter isNew: Whether this member has put nothing there so far.
+    func prepare(isNew: Bool) throws(StorageError)
+
+    /// Lists `path` or a directory in it. An empty result proves nothing: a wrong path or password gives one too.
+    func list(_ directory: String, _ cancellation: CancellationToken) throws(StorageError) -> ArchiveListing
+
+    /// Makes a file readable, and returns its local path. That is `scratch`, unless the file is local already.
+    ///
+    /// - Throws: `corrupted` if the store itself finds the file truncated or altered.
+    func fetch(
+        _ entry: ArchiveListing.Entry, in directory: String, scratch: String, _ cancellation: CancellationToken
+    ) throws(StorageError) -> String
+
+    /// Downloads many files into a new local directory, if that is faster than one by one. Any of them may be missing
+    /// afterwards, but one that has its listed size is complete.
+    func prefetch(_ entries: [ArchiveListing.Entry], into target: String, _ cancellation: CancellationToken)
+
+    /// Stores a local file durably. It may take the local file away.
+    ///
+    /// - Parameter replacing: Whether a file of that name is known to be corrupt, and is to be replaced.
+    /// - Returns: False if a file of that name was there, and has been left as it is.
+    func put(
+        _ source: String, as name: String, in directory: String, replacing: Bool, _ cancellation: CancellationToken
+    ) throws(StorageError) -> Bool
+
+    /// Removes the oldest files of a timeline, such that an interruption leaves no gap.
+    ///
+    /// - Parameters:
+    ///   - files: Base snapshots and then segments, each ordered by `end`.
+    ///   - scratch: Returns an unused local path.
+    func remove(
+        _ files: [HistoryFile], in directory: String, scratch: () throws(StorageError) -> String,
+        _ cancellation: CancellationToken
+    ) throws(StorageError)
+}
+
+/// The kinds of `ArchiveStore`. The raw value ends the name of the server's flag, and is the label of the metrics.
+package enum ArchiveStoreKind: String, Sendable {
+    /// Each timeline has a subdirectory, and the files are read in place.
+    case directory = "dir"
+    /// One flat directory, in which each name begins with its timeline, and `RemoteRecord`s tell which is the latest.
+    case remote
+    /// Has the names of a remote, but no records. A server can only put, and `etcliteutl` can only list and fetch.
+    case command
+}
+
+extension ArchiveStore {
+    package func prepare(isNew: Bool) throws(StorageError) {}
+    package func prefetch(_ entries: [ArchiveListing.Entry], into target: String, _ cancellation: CancellationToken) {}
+
+    /// The directory that has the files of a timeline, and their `HistoryFile.prefix`.
+    func locate(_ timeline: Timeline) -> (directory: String, prefix: Timeline?) {
+        kind == .directory ? ("\(path)/\(timeline)", nil) : (path, timeline)
+    }
+
+    /// Whether a file is known to be missing without a listing. Only a directory can tell that at no cost.
+    func lacks(_ file: HistoryFile, in directory: String) -> Bool {
+        kind == .directory && FileOperations.isAbsent(directory + "/" + file.name)
+    }
+
+    /// Adds records to a remote, in order. Each is uploaded like any file, because a bucket with Object Lock wants a
+    /// checksum, which `rclone touch` does not send through `crypt`.
+    ///
+    /// - Parameter scratch: A local path for an empty file.
+    package func add(
+        _ records: [RemoteRecord], scratch: String, _ cancellation: CancellationToken = CancellationToken()
+    )
+        throws(StorageError)
+    {
+        for record in records {
+            try FileOperations.makeDurableDirectory(FileOperations.directoryOf(scratch), withParents: false)
+            try FileOperations.replace(scratch, with: "")
+            defer { try? FileOperations.remove(scratch) }
+            _ = try put(scratch, as: record.name, in: path, replacing: false, cancellation)
+        }
+    }
+
+    /// The end of an error about a timeline that has another history.
+    func adviceOnConflict(in directory: String) -> String {
+        kind == .directory
+            ? "move \(directory) out of the archive, or choose another --archive-dir"
+            : "give the cluster another path in the bucket"
+    }
+}
