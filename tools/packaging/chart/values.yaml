@@ -73,6 +73,8 @@ restore:
 prometheus:
   monitor: false
   rules: false
+  # The address of your copy of etclite's source, which turns the runbook_url of each alert into a link.
+  runbookBase: ""
   # The labels by which your Prometheus selects both.
   labels: {}
 

@@ -298,3 +298,62 @@ tests:
       - expr: count by (job) (ALERTS{alertname="EtcliteArchiveBehind",alertstate="firing"})
         eval_time: 50m
         exp_samples: [{labels: '{job="bad"}', value: 1}]
+  # Both limits must be passed: neither a large volume with 2 % free nor a small one with 500 MB is low.
+  - interval: 1m
+    input_series:
+      - {series: 'etclite_disk_free_bytes{job="bad",volume="data"}', values: 50e9x20}
+      - {series: 'etclite_disk_size_bytes{job="bad",volume="data"}', values: 100e9x20}
+      - {series: 'etclite_disk_free_bytes{job="bad",volume="wal"}', values: 4e9x20}
+      - {series: 'etclite_disk_size_bytes{job="bad",volume="wal"}', values: 100e9x20}
+      - {series: 'etclite_disk_free_bytes{job="good",volume="data"}', values: 20e9x20}
+      - {series: 'etclite_disk_size_bytes{job="good",volume="data"}', values: 1000e9x20}
+      - {series: 'etclite_disk_free_bytes{job="good",volume="wal"}', values: 500e6x20}
+      - {series: 'etclite_disk_size_bytes{job="good",volume="wal"}', values: 1e9x20}
+    promql_expr_test:
+      - expr: count by (job, volume) (ALERTS{alertname="EtcliteDiskLow",alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{job="bad",volume="wal"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'etclite_archive_restore_blocked{job="bad",destination="dir",reason="no_latest_timeline"}', values: 1x60}
+      - {series: 'etclite_archive_restore_blocked{job="bad",destination="remote",reason="other_timeline"}', values: 1x60}
+      - {series: 'etclite_archive_restore_blocked{job="good",destination="dir",reason="none"}', values: 0x60}
+      - {series: 'etclite_archive_restore_blocked{job="good",destination="remote",reason="unreachable"}', values: 1x60}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteArchiveConflict",alertstate="firing"})
+        eval_time: 50m
+        exp_samples: [{labels: '{job="bad"}', value: 2}]
+  - interval: 1m
+    input_series:
+      - {series: 'etclite_archive_restorable{job="bad",destination="remote"}', values: 1x60}
+      - {series: 'etclite_archive_restore_blocked{job="bad",destination="remote",reason="cold_storage"}', values: 1x60}
+      - {series: 'etclite_archive_restorable{job="good",destination="remote"}', values: 1x60}
+      - {series: 'etclite_archive_restore_blocked{job="good",destination="remote",reason="none"}', values: 0x60}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteArchiveNotRestorable",alertstate="firing"})
+        eval_time: 50m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  # The address of a runbook, without and with a base.
+  - interval: 1m
+    input_series:
+      - {series: etclite_archive_gaps_total, values: 0 1x5}
+    alert_rule_test:
+      - alertname: EtcliteArchiveGap
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: The member left a gap in the archive. Run etcliteutl verify, since another member may have filled it.
+              runbook_url: docs/runbooks/failing-archive.md
+  - interval: 1m
+    external_labels: {runbook_base: 'https://git.example.com/etclite/'}
+    input_series:
+      - {series: etclite_archive_gaps_total, values: 0 1x5}
+    alert_rule_test:
+      - alertname: EtcliteArchiveGap
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: The member left a gap in the archive. Run etcliteutl verify, since another member may have filled it.
+              runbook_url: https://git.example.com/etclite/docs/runbooks/failing-archive.md

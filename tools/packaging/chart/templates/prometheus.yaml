@@ -17,6 +17,10 @@ spec:
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
 {{- end }}
 {{- if .Values.prometheus.rules }}
+{{- $rules := .Files.Get "alerts.yml" }}
+{{- with .Values.prometheus.runbookBase }}
+{{- $rules = replace "{{ $externalLabels.runbook_base }}" (print (trimSuffix "/" .) "/") $rules }}
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
@@ -24,5 +28,5 @@ metadata:
   name: {{ include "etclite.name" . }}
   namespace: {{ quote .Release.Namespace }}
   labels: {{ toJson $labels }}
-spec: {{- .Files.Get "alerts.yml" | nindent 2 }}
+spec: {{- $rules | nindent 2 }}
 {{- end }}
