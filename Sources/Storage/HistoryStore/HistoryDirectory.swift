@@ -82,6 +82,7 @@ package final class HistoryDirectory: HistoryExtent {
     }
 
     package var windows: [RetainedWindow] { history.windows }
+    package var baseFiles: [HistoryFile] { bases.map(\.file) }
 
     package var restorable: [RetainedWindow] {
         windows.compactMap { window in
@@ -257,16 +258,18 @@ package protocol HistoryExtent {
     /// The states that replay can build: in each window, those from its first base snapshot on.
     var restorable: [RetainedWindow] { get }
     var unreadable: [HistoryDirectory.UnreadableFile] { get }
+    var baseFiles: [HistoryFile] { get }
 }
 
 extension HistoryExtent {
-    /// Whether the timeline was lost before its first segment was archived, and has only the base snapshots that its
-    /// members made when they began. Later ones are hours apart.
+    /// Whether the timeline was lost before its first segment was archived, and has only the base snapshot that each
+    /// member made when it began.
     package var endedBeforeFirstSegment: Bool {
         guard let first = windows.first, let last = windows.last, windows.allSatisfy({ $0.start == $0.end }) else {
             return false
         }
-        return unreadable.isEmpty && Int128(last.end.time) - Int128(first.end.time) < 3600 * HistorySettings.second
+        return unreadable.isEmpty && Set(baseFiles.map(\.member)).count == baseFiles.count
+            && Int128(last.end.time) - Int128(first.end.time) < 3600 * HistorySettings.second
     }
 
     package var gaps: [HistoryDirectory.Gap] {

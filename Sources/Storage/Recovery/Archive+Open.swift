@@ -86,7 +86,7 @@ extension ArchivedTimeline {
     /// The advice for an archive with a gap. Only a command can have left the files on several hosts.
     var remedyForGaps: [String] { isOnRemote ? [] : [HistoryDirectory.Gap.remedy] }
 
-    /// Opens the files for a query. If they have a defect, it opens all, so that the query's error describes the whole
+    /// Opens the files for a query. If those in a directory have a defect, it opens all, so that the query's error describes the whole
     /// archive.
     func open(for scope: StoreView.Scope, progress: ProgressReport?) throws(StorageError) -> HistoryDirectory {
         let (moments, withBases): ([Moment], Bool) =
@@ -112,6 +112,13 @@ extension ArchivedTimeline {
                 if withBases { try openFromBase(start...end, progress: progress) } else {
                     try open(start...end, withBases: false, progress: progress)
                 }
+            // A remote archive may take hours to fetch, and its old files may be out of reach.
+            if isOnRemote {
+                guard part.windows.isEmpty else { return part }
+                let errors = part.unreadable.map { "; \($0.error)" }.joined()
+                throw .rejected(
+                    "\(path) does not have that moment\(errors). It has: \(try describedOutline().restorableText)")
+            }
             if part.unreadable.isEmpty,
                 part.windows.contains(where: { $0.contains(start) && (end == .max || $0.contains(end)) })
             {

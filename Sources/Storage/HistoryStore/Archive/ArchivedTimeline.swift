@@ -15,6 +15,7 @@ package final class ArchivedTimeline {
         var windows: [RetainedWindow] = []
         var restorable: [RetainedWindow] = []
         var unreadable: [HistoryDirectory.UnreadableFile] = []
+        var baseFiles: [HistoryFile] = []
     }
 
     /// An element of `Archive.directories`.
@@ -43,6 +44,8 @@ package final class ArchivedTimeline {
 
     /// The most unreadable files in a row that are fetched one by one in search of a readable one.
     private static let maxSkippedAtStart = 8, maxSkippedAtEnd = 30
+    /// The number of files on each side of a conflict that are read to settle it. Three members archive so many in a day.
+    private static let maxVotingDistance = 5000
 
     /// - Parameter path: A member's history directory may be given too.
     package init(_ path: String, source: ArchiveSource = ArchiveSource()) throws(StorageError) {
@@ -266,6 +269,7 @@ package final class ArchivedTimeline {
                 outline.restorable.insert(RetainedWindow(start: first, end: end), at: 0)
             }
             outline.timeline = timeline
+            outline.baseFiles = listed.filter(\.isBase)
             outline.unreadable = unreadable(among: listed)
             guard failures.count == known else { continue }
             try requireOneTimeline()
@@ -310,6 +314,20 @@ package final class ArchivedTimeline {
     {
         if let whole { return whole }
         let touching = touching(range)
+        do { return try open(touching, withBases: withBases, progress: progress) } catch {
+            // The file that decides a vote may lie outside the range.
+            guard let first = touching.first, touching.count < listed.count, Set(touching.map(\.member)).count >= 3
+            else { throw error }
+            let start = max(0, listed.partitioningIndex { $0.start >= first.start } - Self.maxVotingDistance)
+            let end = listed.partitioningIndex { $0.start > range.upperBound } + Self.maxVotingDistance
+            let wider = self.touching(listed[start].start...(end < listed.count ? listed[end].start : .max))
+            return try open(wider, withBases: withBases, progress: progress)
+        }
+    }
+
+    private func open(_ touching: [HistoryFile], withBases: Bool, progress: ProgressReport?) throws(StorageError)
+        -> HistoryDirectory
+    {
         source.expect(touching)
         var items = [SegmentCatalog.Item]()
         var snapshots = [BaseSnapshot]()
@@ -322,16 +340,10 @@ package final class ArchivedTimeline {
                 withBases || !items.contains { $0.header.start.index <= file.end && file.end <= $0.header.end.index }
             if isNeeded, try load(file), let base = bases[file] { snapshots.append(base) }
         }
-        do {
-            let opened = try HistoryDirectory(
-                archived: path, segments: items, bases: snapshots, unreadable: unreadable(among: touching))
-            for file in opened.unreadable { failures[file.file] = file.error }
-            return opened
-        } catch {
-            // The file that decides a vote may lie outside the range.
-            guard touching.count < listed.count, Set(touching.map(\.member)).count >= 3 else { throw error }
-            return try open(withBases: withBases, progress: progress)
-        }
+        let opened = try HistoryDirectory(
+            archived: path, segments: items, bases: snapshots, unreadable: unreadable(among: touching))
+        for file in opened.unreadable { failures[file.file] = file.error }
+        return opened
     }
 
     /// Like `open`, but from the last base snapshot before the range. Without one, it includes the first one after the
@@ -390,7 +402,7 @@ package final class ArchivedTimeline {
             // If the clock has gone back for good, the time may lie after the last entry.
             return found.last?.segment.latestTime ?? 0 > time ? range : range.lowerBound...UInt64.max
         }
-        return (try outline().windows.last?.end.index ?? 0)...UInt64.max
+        return (try outline(withTimes: false).windows.last?.end.index ?? 0)...UInt64.max
     }
 
     /// Resolves a time with only the segments that the bisection has read, which include those with steps. A clock that

@@ -24,6 +24,7 @@ package enum ArchiverEvent: Sendable {
     case droppedUnarchived(destination: String, first: UInt64)
     case archiveGap(destination: String, first: UInt64, last: UInt64)
     case archiveEmptied(path: String)
+    case timelineLeftOut(destination: String, Timeline)
     case progressNotStored(destination: String, StorageError)
     case unarchivedAtShutdown(destination: String, first: UInt64)
 
@@ -90,6 +91,9 @@ package enum ArchiverEvent: Sendable {
         case .archiveEmptied(let path):
             "what was archived in \(path) has disappeared; archiving the retained history and a base snapshot again. "
                 + "Check that its volume is mounted"
+        case .timelineLeftOut(let destination, let timeline):
+            "\(destination) has another history for the earlier timeline \(timeline), so it gets no more of this member's "
+                + "files from before --force-new-cluster; the new timeline has their effects"
         case .progressNotStored(let destination, let error):
             "cannot note what \(destination) has archived: \(error); a restart may archive files again, or report a gap that "
                 + "etcliteutl verify does not confirm. Check the free disk space"

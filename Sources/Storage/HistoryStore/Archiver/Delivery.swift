@@ -61,16 +61,18 @@ struct Delivery: Sendable {
         if let view {
             if let anchor = view.anchor, store.lacks(anchor, in: site.directory) { return .viewOutdated }
             if let error = view.conflict(withLogEndingAt: lastIndex, at: site) { return .contradicted(error) }
-            if let beginning = view.beginning, let outcome = try outcome(before: beginning) { return outcome }
+            if let beginning = view.beginning, let outcome = try outcome(before: beginning) {
+                // A file that is left out must still agree, because the next one may overlap nothing.
+                guard case .archived = outcome, let file = try contradiction(cancellation) else { return outcome }
+                return conflict(with: file)
+            }
         }
         // Only the members that share a directory have receipts.
         func exists(_ file: HistoryFile) -> Bool { FileOperations.exists(site.path(of: file)) }
         let found = substitutes.allSatisfy(exists) ? substitutes : []
-        if found.isEmpty, let file = try deliver(cancellation) {
-            return .contradicted(
-                .rejected(
-                    "\(site.path(of: file)) has a different history for the same indexes, as after an old copy of the "
-                        + "data directory was put back; " + store.adviceOnConflict(in: site.directory)))
+        if found.isEmpty {
+            if let file = try contradiction(cancellation) { return conflict(with: file) }
+            guard try deliver(cancellation) else { return conflict(with: archived) }
         }
         // A base snapshot that had no space in the data directory.
         if FileOperations.directoryOf(item.path) == store.path { try FileOperations.remove(item.path) }
@@ -93,15 +95,21 @@ struct Delivery: Sendable {
         return item.end <= beginning.end ? .archived(substitutes: [base]) : mayPostpone ? .postponed : nil
     }
 
-    /// Returns the archived file that contradicts this one, if there is any. Nothing is stored then.
-    private func deliver(_ cancellation: CancellationToken) throws(StorageError) -> HistoryFile? {
-        let copy = copyPath.flatMap { FileOperations.exists($0) ? $0 : nil }
-        guard copy != nil || !FileOperations.isAbsent(item.path) else { throw .removed(file: item.path) }
-        // A base snapshot was verified when it was made.
-        let segment = item.file.isBase || copy != nil && view == nil ? nil : try openSegment(cancellation)
-        // Two logs that have an entry in common agree up to it, so the last file of each member speaks for the others.
-        // If an interrupted upload has truncated that file, the one before it takes its place.
+    private func conflict(with file: HistoryFile) -> Outcome {
+        .contradicted(
+            .rejected(
+                "\(site.path(of: file)) has a different history for the same indexes, as after an old copy of the data "
+                    + "directory was put back; " + store.adviceOnConflict(in: site.directory)))
+    }
+
+    /// A listed segment with another name that has another history for the entries of this file, if there is any.
+    ///
+    /// Two logs that have an entry in common agree up to it, so the last file of each member speaks for the others. If
+    /// an interrupted upload has truncated that file, the one before it takes its place.
+    private func contradiction(_ cancellation: CancellationToken) throws(StorageError) -> HistoryFile? {
         let overlapping = view?.entries.filter { $0.file != archived && overlaps($0.file) } ?? []
+        guard !overlapping.isEmpty else { return nil }
+        let segment = try openSegment(cancellation)
         for member in Set(overlapping.map(\.file.member)).sorted() {
             for entry in overlapping.filter({ $0.file.member == member }).sorted(by: { $0.file.end > $1.file.end }) {
                 let comparison = try compare(segment, with: entry, cancellation)
@@ -109,19 +117,32 @@ struct Delivery: Sendable {
                 if comparison == .same { break }
             }
         }
-        try store.add(records, scratch: scratchPath, cancellation)
-        if try put(copy, replacing: false, cancellation) { return nil }
-        // The bytes may differ, because a member that applies entries again after a restart also records them again.
-        // Equal sizes prove nothing either.
-        switch try compare(segment, with: ArchiveListing.Entry(file: archived, bytes: item.bytes), cancellation) {
-        case .same: break
-        case .different: return archived
-        case .unusable: _ = try put(copy, replacing: true, cancellation)
-        }
         return nil
     }
 
-    private func openSegment(_ cancellation: CancellationToken) throws(StorageError) -> Segment {
+    /// Stores the file. Returns false if one of that name has another history.
+    private func deliver(_ cancellation: CancellationToken) throws(StorageError) -> Bool {
+        let copy = copyPath.flatMap { FileOperations.exists($0) ? $0 : nil }
+        // A corrupt file must not reach the archive. The copy was checked when it was made.
+        if copy == nil {
+            guard !FileOperations.isAbsent(item.path) else { throw .removed(file: item.path) }
+            _ = try openSegment(cancellation)
+        }
+        try store.add(records, scratch: scratchPath, cancellation)
+        if try put(copy, replacing: false, cancellation) { return true }
+        // A file in cold storage can be neither compared nor shown to be corrupt. The audit reports it if it is needed.
+        if view?.entries.contains(where: { $0.file == archived && $0.isCold }) == true { return true }
+        // The bytes may differ, because a member that applies entries again after a restart also records them again.
+        // Equal sizes prove nothing either.
+        let entry = ArchiveListing.Entry(file: archived, bytes: item.bytes)
+        let comparison = try compare(openSegment(cancellation), with: entry, cancellation)
+        if comparison == .unusable { _ = try put(copy, replacing: true, cancellation) }
+        return comparison != .different
+    }
+
+    /// Reads every page of a segment. Returns nil for a base snapshot, which was verified when it was made.
+    private func openSegment(_ cancellation: CancellationToken) throws(StorageError) -> Segment? {
+        guard !item.file.isBase else { return nil }
         guard !FileOperations.isAbsent(item.path) else { throw .removed(file: item.path) }
         return try Segment.verified(item.file, at: item.path, cancellation)
     }

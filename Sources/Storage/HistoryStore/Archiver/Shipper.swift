@@ -17,6 +17,19 @@ final class Shipper {
         var isObsolete = false
     }
 
+    private struct Retry {
+        var backoff = Backoff(from: .seconds(1), to: .seconds(30))
+        /// The earliest start of the next attempt.
+        var notBefore = MonotonicTime.min
+
+        /// Returns the seconds until the next attempt.
+        mutating func recordFailure(at now: MonotonicTime) -> Int64 {
+            let seconds = backoff.recordFailure().components.seconds
+            notBefore = now + seconds * HistorySettings.second
+            return seconds
+        }
+    }
+
     private let store: any ArchiveStore & Sendable
     private let settings: HistorySettings
     private let identity: Identity
@@ -47,9 +60,12 @@ final class Shipper {
     private var running: [Running] = []
     /// The file that only waits for a listing, if any.
     private var waitingForListing: HistoryFile?
-    private var backoff = Backoff(from: .seconds(1), to: .seconds(30))
-    /// The earliest start of the next delivery, in monotonic nanoseconds.
-    private var notBefore = MonotonicTime.min
+    /// A base snapshot that keeps failing, as one that is too large for the store, must not hold back the segments.
+    private var baseRetry = Retry()
+    /// For everything else.
+    private var retry = Retry()
+    /// An earlier timeline of this member, for which the archive has another history.
+    private var abandonedTimeline: UInt32?
     private var status: ArchiverStatus.Destination
     /// Whether the gap that retention is making has been counted.
     private var isDropping = false
@@ -135,7 +151,7 @@ final class Shipper {
 
     /// Whether the file has yet to be delivered.
     func awaits(_ item: HistoryItem) -> Bool {
-        progress.lacks(item) && !(isWithholding && item.isErased(by: forgetting))
+        progress.lacks(item) && item.timeline != abandonedTimeline && !(isWithholding && item.isErased(by: forgetting))
     }
 
     func updatePeers(_ reports: ArchiveMailbox.Incoming, index: UInt64, at now: MonotonicTime) {
@@ -144,7 +160,7 @@ final class Shipper {
     }
 
     var hasPeers: Bool { !peers.isEmpty }
-    var isFailing: Bool { backoff.isFailing }
+    var isFailing: Bool { retry.backoff.isFailing || baseRetry.backoff.isFailing }
     var isRunning: Bool { !running.isEmpty || waitingForListing != nil || records?.isRunning == true }
     /// Whether a file waits for a listing, although the store has not failed so far.
     var awaitsFirstListing: Bool { waitingForListing != nil && status.failures == 0 }
@@ -189,7 +205,11 @@ final class Shipper {
             if !delivery.item.file.isBase { waitingSince = now }
             do throws(StorageError) { take(try result.get(), of: delivery, contents, at: time) } catch {
                 if delivery.job.cancellation.isCancelled { continue }
-                fail(delivery.item.file.name, error, at: now)
+                // The operator may repair a failure by moving files of the archive, but segments do not wait for a listing
+                // that only a base snapshot needs.
+                let isBase = delivery.item.file.isBase
+                if !isBase || !contents.segments.contains(where: awaits) { audit?.discardView() }
+                fail(delivery.item.file.name, isBase: isBase, error, at: now)
                 switch error {
                 case .corrupted(let file, _, _), .removed(let file):
                     if file == delivery.item.path { unusable.append((delivery.item, error)) }
@@ -200,8 +220,8 @@ final class Shipper {
         switch records?.collect() {
         case .success(let timeline):
             audit?.handleTimelineRecord(of: timeline)
-            recover()
-        case .failure(let error): backOff("the record of its timeline", error, at: now)
+            recover(isBase: false)
+        case .failure(let error): fail("the record of its timeline", error, at: now)
         case nil: break
         }
         collectAudit(contents, at: now)
@@ -222,9 +242,12 @@ final class Shipper {
                 of: delivery.archived, in: site(of: item.timeline).timeline, substitutes: substitutes,
                 isLast: !contents.segments.contains { awaits($0) && !$0.file.isOpen })
         case .contradicted where item.timeline != contents.timeline:
-            // After `--force-new-cluster`, the file must not hold up the new timeline, which has its effects.
-            record(item, substitutes: [], at: time)
+            // After `--force-new-cluster`, its files must not hold up the new timeline, which has their effects.
+            abandonedTimeline = item.timeline
+            host.report(.timelineLeftOut(destination: flag, site(of: item.timeline).timeline))
+            recover(isBase: true)
         case .contradicted(let error):
+            audit?.discardView()
             fail(item.file.name, error, at: time.monotonic)
             isContradicted = true
         case .viewOutdated: audit?.discardView()
@@ -232,7 +255,7 @@ final class Shipper {
         case .postponed:
             isPostponed = true
             audit?.discardView()
-            notBefore = time.monotonic + HistorySettings.second
+            retry.notBefore = time.monotonic + HistorySettings.second
         }
     }
 
@@ -276,31 +299,26 @@ final class Shipper {
         host.report(store.kind == .directory ? .archiveUnusable(error) : .remoteUnusable(error))
     }
 
-    private func fail(_ name: String, _ error: StorageError, at now: MonotonicTime) {
-        // The operator may repair the failure by moving files of the archive.
-        audit?.discardView()
-        backOff(name, error, at: now)
-    }
-
-    private func recover() {
-        if isFailing { host.report(.shippingRecovered(destination: flag)) }
-        endBackoff()
-    }
-
-    private func backOff(_ name: String, _ error: StorageError, at now: MonotonicTime) {
+    private func fail(_ name: String, isBase: Bool = false, _ error: StorageError, at now: MonotonicTime) {
         isPostponed = false
         isContradicted = false
         status.failures += 1
-        let seconds = backoff.recordFailure().components.seconds
-        notBefore = now + seconds * HistorySettings.second
+        let seconds = isBase ? baseRetry.recordFailure(at: now) : retry.recordFailure(at: now)
         host.report(.shippingFailed(destination: flag, name: name, error, retrySeconds: seconds))
+    }
+
+    private func recover(isBase: Bool) {
+        let wasFailing = isFailing
+        retry = Retry()
+        if isBase { baseRetry = Retry() }
+        if wasFailing, !isFailing { host.report(.shippingRecovered(destination: flag)) }
     }
 
     private func record(_ item: HistoryItem, substitutes: [HistoryFile], at time: ArchiverTime) {
         assert(
             !item.file.isOpen && item.timeline != Timeline.unassigned,
             "archive: only a closed file with a timeline is delivered")
-        recover()
+        recover(isBase: item.file.isBase)
         if !item.file.isBase {
             if item.start > progress.end, progress.end > 0 || isDropping {
                 if !isDropping { status.gaps += 1 }
@@ -360,7 +378,9 @@ final class Shipper {
     ///
     /// - Parameter previous: The destination that must have a file first.
     func start(_ contents: HistoryContents, staged: HistoryItem?, after previous: Shipper?, at time: ArchiverTime) {
-        guard time.monotonic >= notBefore else { return }
+        let items = next(contents, staged: staged)
+        if !items.contains(where: \.file.isBase) { baseRetry = Retry() }
+        guard time.monotonic >= retry.notBefore else { return }
         let present = site(of: contents.timeline)
         records?.update(contents, progress)
         // The record follows the first file of the timeline, and precedes all others.
@@ -369,7 +389,6 @@ final class Shipper {
         {
             return records.addTimelineRecord(at: present, state: contents.state)
         }
-        let items = next(contents, staged: staged)
         for item in items where item.timeline == items[0].timeline {
             let substitutes = substitutes(for: item)
             if substitutes.isEmpty, item != staged, isLeftToPeer(item, at: time) {
@@ -380,12 +399,14 @@ final class Shipper {
                 continue
             }
             let isReady = !item.file.isOpen && item.timeline != Timeline.unassigned && previous?.awaits(item) != true
-            if isReady, running.allSatisfy({ mayOverlap($0.item, item) }) {
+            if isReady, !item.file.isBase || time.monotonic >= baseRetry.notBefore,
+                running.allSatisfy({ mayOverlap($0.item, item) })
+            {
                 startDelivery(of: item, substitutes: substitutes, contents, at: time)
             }
             guard store.kind == .directory || isRecorded(item.timeline) else { break }
         }
-        if !isFailing { audit?.startIfDue(at: present, progress, now: time.monotonic) }
+        if !retry.backoff.isFailing { audit?.startIfDue(at: present, progress, now: time.monotonic) }
     }
 
     /// Whether the archive is known to have all the records that the timeline needs. Nothing is known of a command.
@@ -406,11 +427,19 @@ final class Shipper {
     ) {
         var delivery = Delivery(item: item, site: site(of: item.timeline))
         if let audit {
-            guard let view = audit.takeView(at: delivery.site, progress) else {
+            guard
+                let view = audit.takeView(at: delivery.site, progress, now: time.monotonic, isUrgent: !mayWaitForPeers)
+            else {
                 waitingForListing = item.file
                 return
             }
             delivery.view = view
+            // A base snapshot beyond the listed files cannot be compared, so it waits for the segments that can.
+            if item.file.isBase, let segment = contents.segments.first(where: awaits),
+                segment.start < item.start, view.reaches(into: segment), !awaitsFirstBase
+            {
+                return
+            }
             // A founder has recorded the other timelines itself, and has not seen what they have uploaded since.
             if item.timeline == contents.timeline, !(isFounding && settings.returnsFromRemote) {
                 delivery.records = records?.seenRecords(missingFrom: view, isRecorded: isRecorded(item.timeline)) ?? []
@@ -444,8 +473,8 @@ final class Shipper {
 
     /// Allows another attempt at once.
     func endBackoff() {
-        backoff.reset()
-        notBefore = .min
+        retry = Retry()
+        baseRetry = Retry()
     }
 
     /// Ends the deliveries of a process that stops.

@@ -14,7 +14,7 @@ final class ArchiveAudit {
     enum Finding {
         /// The archive lacks what this member has delivered, as after it was emptied or its volume was unmounted.
         case deliveriesLost(directory: String)
-        /// There is no view, so nothing can be delivered.
+        /// A delivery that waits for this listing cannot begin.
         case notListed(StorageError)
         /// Stops no delivery.
         case problem(StorageError)
@@ -56,10 +56,11 @@ final class ArchiveAudit {
     private var dueAt = MonotonicTime.min
     /// Nil until a listing has succeeded, and after `discardView`.
     private(set) var view: ArchiveView?
+    private var listedAt = MonotonicTime.zero
     /// Whether a delivery has begun with `view`. A later listing may lack its file, and so does not replace the view.
     private var isViewInUse = false
     /// The overlaps of the last listing that need not be fetched again.
-    private var settled: Set<SegmentOverlap> = []
+    private var agreeing: Set<SegmentOverlap> = []
     /// The timelines that are known to have their `timeline` record, or to need none.
     private(set) var recorded: Set<Timeline> = []
     /// For the member's present timeline; nil until it is known.
@@ -76,12 +77,20 @@ final class ArchiveAudit {
     // MARK: The view
 
     /// Returns the view for a delivery that begins now. If there is none for its timeline, starts the listing for one.
-    func takeView(at site: ArchiveSite, _ progress: ArchiveProgress) -> ArchiveView? {
+    ///
+    /// The first delivery needs a listing that has just ended. If this member is a clone, the original may have archived
+    /// more since the last one.
+    ///
+    /// - Parameter isUrgent: Whether there may be no time for another listing.
+    func takeView(at site: ArchiveSite, _ progress: ArchiveProgress, now: MonotonicTime, isUrgent: Bool) -> ArchiveView?
+    {
         if let view, view.timeline == site.timeline {
-            isViewInUse = true
-            return view
+            isViewInUse = isViewInUse || isUrgent || now - listedAt <= HistorySettings.second
+            if isViewInUse { return view }
+            if !isListing { discardView() }
+        } else if view != nil {
+            discardView()
         }
-        if view != nil { discardView() }
         startListing(at: site, progress)
         return nil
     }
@@ -171,12 +180,13 @@ final class ArchiveAudit {
             if job.cancellation.isCancelled { return nil }
             do throws(StorageError) {
                 let survey = try result.get()
+                listedAt = now
                 // A request lists about 1,000 names, so the listings cost about as many requests as the uploads.
                 intervals = min(1 + survey.nameCount / 1000, survey.outlook == .clear ? 60 : 5)
                 return take(survey, of: site, listedWith: progress, for: member)
             } catch {
                 update(.unreachable)
-                return view == nil ? .notListed(error) : .problem(error)
+                return isViewInUse ? .problem(error) : .notListed(error)
             }
         case .comparing(let job, let listed):
             guard let result = job.result else { return nil }
@@ -186,7 +196,7 @@ final class ArchiveAudit {
                 return nil
             }
             do throws(StorageError) {
-                settled.formUnion(try result.get())
+                agreeing.formUnion(try result.get())
                 outlook = listed
                 return nil
             } catch {
@@ -214,8 +224,10 @@ final class ArchiveAudit {
         }
         if !isViewInUse { view = survey.view }
         guard isPresent else { return nil }
-        // A segment of this member that it does not remember may have another history. The next delivery compares it.
-        let isKnown = progress.lastIndex(of: site.timeline.number) != nil && survey.view.ownEnd <= member.progress.end
+        // A file of this member that it does not remember may have another history. The next delivery compares it.
+        let isKnown =
+            progress.lastIndex(of: site.timeline.number) != nil
+            && survey.view.ownEnd <= max(member.progress.end, member.progress.base)
         // Before its first delivery an archive may well be empty, but a fault that is known stays one.
         var listed = isKnown || survey.outlook != .clear && survey.outlook == outlook ? survey.outlook : nil
         if mayFilesLeave, listed == .empty || listed == .gap { listed = nil }
@@ -225,35 +237,34 @@ final class ArchiveAudit {
             listed = .otherTimeline
             update(listed)
         }
-        settled.formIntersection(survey.overlaps)
-        let unsettled = survey.overlaps.filter { !settled.contains($0) }
-        if unsettled.isEmpty {
+        agreeing.formIntersection(survey.overlaps)
+        let unknown = survey.overlaps.filter { !agreeing.contains($0) }
+        if unknown.isEmpty {
             outlook = listed
         } else {
-            let job = ArchiverJob(.audit, on: host) { [base = survey.base] (cancellation) throws(StorageError) in
-                try Self.compare(unsettled, at: site, base: base, cancellation)
+            // An outage must not end a known conflict, however old its files are.
+            let base = outlook == .twoHistories ? 0 : survey.base
+            let job = ArchiverJob(.audit, on: host) { (cancellation) throws(StorageError) in
+                try Self.compare(unknown, at: site, base: base, cancellation)
             }
             stage = .comparing(job, listed)
         }
         return conflict.map(Finding.problem)
     }
 
-    /// Returns the overlaps that need not be compared again.
+    /// Returns the overlaps whose files agree.
     ///
     /// - Throws: `rejected` if one has two histories, and `failed` if that could not be found out.
     private static func compare(
         _ overlaps: [SegmentOverlap], at site: ArchiveSite, base: UInt64, _ cancellation: CancellationToken
     ) throws(StorageError) -> Set<SegmentOverlap> {
-        var settled: Set<SegmentOverlap> = []
+        var agreeing: Set<SegmentOverlap> = []
         for overlap in overlaps.reversed() {
-            var hasOneHistory = true
+            let hasOneHistory: Bool
             do throws(StorageError) { hasOneHistory = try overlap.hasOneHistory(at: site, cancellation) } catch {
                 // A restore does without a file that precedes its base snapshot, and does not use a corrupt one.
-                let isNeeded = overlap.index > base
-                guard !cancellation.isCancelled, !isNeeded || error.isCorruption else {
-                    throw .failed("two overlapping segments of \(site.directory) could not be compared: \(error)")
-                }
-                if isNeeded { continue }
+                if !cancellation.isCancelled, overlap.index <= base || error.isCorruption { continue }
+                throw .failed("two overlapping segments of \(site.directory) could not be compared: \(error)")
             }
             guard hasOneHistory else {
                 throw .rejected(
@@ -262,9 +273,9 @@ final class ArchiveAudit {
                         + "the data directory has written there; stop any clone, and "
                         + site.store.adviceOnConflict(in: site.directory))
             }
-            settled.insert(overlap)
+            agreeing.insert(overlap)
         }
-        return settled
+        return agreeing
     }
 
     func cancel() {

@@ -17,7 +17,7 @@ struct ArchiveView: Sendable {
     let timeline: Timeline
     /// The listed files that the member's next ones may overlap, in the order of the log.
     private(set) var entries: [ArchiveListing.Entry]
-    /// The last index in the listed segments that have this member's ID; 0 if there are none.
+    /// The last index in the listed files that have this member's ID; 0 if there are none.
     let ownEnd: UInt64
     private(set) var hasOwnFile: Bool
     /// Nil if the timeline has no files.
@@ -32,7 +32,7 @@ struct ArchiveView: Sendable {
         self.timeline = timeline
         entries = listed.contains(where: \.file.isOpen) ? listed.filter { !$0.file.isOpen } : listed
         let files = entries.lazy.map(\.file)
-        ownEnd = files.reduce(0) { !$1.isBase && $1.member == member ? max($0, $1.end) : $0 }
+        ownEnd = files.reduce(0) { $1.member == member ? max($0, $1.end) : $0 }
         hasOwnFile = files.contains { $0.member == member }
         beginning = files.first.map { first in
             Beginning(
@@ -53,6 +53,11 @@ struct ArchiveView: Sendable {
             "\(site.directory) has a different history: entries up to \(ownEnd) with this member's ID, which it has never "
                 + "had, as when a clone archives there or an old copy of the data directory was put back; "
                 + site.store.adviceOnConflict(in: site.directory))
+    }
+
+    /// Whether a segment has yet to be compared with listed files.
+    func reaches(into segment: HistoryItem) -> Bool {
+        entries.contains { !$0.file.isBase && $0.file.end > segment.start }
     }
 
     /// Takes in a finished delivery of `file`.

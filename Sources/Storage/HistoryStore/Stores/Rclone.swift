@@ -77,7 +77,9 @@ package struct Rclone: ArchiveStore, Sendable {
             // Only a recursive listing of a bucket is streamed. Otherwise rclone keeps up to 7 KB for each name.
             do { return try list(["-R"]) } catch {
                 // A directory that may not be read, such as `lost+found`, is no part of the archive.
-                guard hasDirectories, !cancellation.isCancelled else { throw error }
+                guard hasDirectories, error.description.lowercased().firstRange(of: "permission denied") != nil else {
+                    throw error
+                }
                 return try list([])
             }
         } catch { throw .failed("cannot list \(path): \(error); check the store and rclone's configuration") }
