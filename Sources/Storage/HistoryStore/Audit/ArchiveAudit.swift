@@ -87,10 +87,11 @@ final class ArchiveAudit {
         if let view, view.timeline == site.timeline {
             isViewInUse = isViewInUse || isUrgent || now - listedAt <= HistorySettings.second
             if isViewInUse { return view }
-            if !isListing { discardView() }
         } else if view != nil {
             discardView()
         }
+        // An old archive may have many overlaps, and new writes come first.
+        if !isListing { cancel() }
         startListing(at: site, progress)
         return nil
     }
@@ -99,7 +100,7 @@ final class ArchiveAudit {
     func discardView() {
         view = nil
         isViewInUse = false
-        cancel()
+        if isListing { cancel() }
     }
 
     /// - Parameter isLast: Whether no other file waits, so that the outlook may have changed.
