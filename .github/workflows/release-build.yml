@@ -45,7 +45,7 @@ jobs:
       fail-fast: false
       matrix:
         # Together they would exceed the time limit of a job.
-        step: [test, test-sqlite, test-nghttp2, test-power-cuts, test-accidents, test-benchmark, test-bad-days, soak, fuzz, simulate]
+        step: [test, test-sqlite, test-nghttp2, test-power-cuts, test-old-archive, test-accidents, test-benchmark, test-bad-days, soak, fuzz, simulate]
     runs-on: ${{ inputs.runner }}
     container:
       image: swift:6.3.1-bookworm
