@@ -19,12 +19,19 @@ struct MarkNewCommand: ParsableCommand {
 
     func run() throws {
         let rclone = Rclone(archiveRemote, isInteractive: true)
-        guard try RemoteListing(rclone.list(archiveRemote, CancellationToken())).isUnused else {
+        func list() throws -> RemoteListing { try RemoteListing(rclone.list(archiveRemote, CancellationToken())) }
+        guard try list().isUnused else {
             throw StorageError.rejected(
                 "\(archiveRemote) is not empty. A cluster needs no mark to return from its data; to start empty, "
                     + "use another path")
         }
         try rclone.add([.newArchive], scratchParent: nil)
+        // A cluster that has been waiting may already have uploaded a file.
+        guard try list().verdict != .noData else {
+            throw StorageError.failed(
+                "\(archiveRemote) has accepted the mark, but does not list it; check the path with `rclone lsf`, or use the root "
+                    + "of the bucket")
+        }
         Output.print("marked \(archiveRemote) as new: a cluster may start empty while it has no data")
     }
 }

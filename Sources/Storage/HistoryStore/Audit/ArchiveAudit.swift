@@ -59,6 +59,8 @@ final class ArchiveAudit {
     private var listedAt = MonotonicTime.zero
     /// Whether a delivery has begun with `view`. A later listing may lack its file, and so does not replace the view.
     private var isViewInUse = false
+    /// The last index that the member had delivered when it last had to start over.
+    private var formerEnd: UInt64 = 0
     /// The overlaps of the last listing that need not be fetched again.
     private var agreeing: Set<SegmentOverlap> = []
     /// The timelines that are known to have their `timeline` record, or to need none.
@@ -142,6 +144,12 @@ final class ArchiveAudit {
             || progress.timeline == timeline.number && progress.end > 0 && progress.isRestorable
                 && extent.restorableEnd ?? 0 < progress.end
         survey.overlaps = SegmentOverlap.all(among: readable)
+        if site.store.kind == .directory {
+            // One member archives for all there, so a clone's files may have another ID than the original's.
+            survey.overlaps += SegmentOverlap.all(among: readable, acrossMembers: true).filter {
+                !$0.isOfOneMember && $0.index > extent.base
+            }
+        }
         survey.base = extent.base
         survey.nameCount = listing.count
         let rivalry: RestoreOutlook?
@@ -217,7 +225,9 @@ final class ArchiveAudit {
     {
         let isPresent = site.timeline == member.timeline
         if survey.isRecorded { recorded.insert(site.timeline) } else { recorded.remove(site.timeline) }
+        let deliveredEnd = max(member.progress.end, member.progress.base, formerEnd)
         guard !survey.hasLostDeliveries else {
+            formerEnd = deliveredEnd
             if isPresent { outlook = survey.outlook == .clear ? .gap : survey.outlook }
             view = nil
             isViewInUse = false
@@ -228,7 +238,7 @@ final class ArchiveAudit {
         // A file of this member that it does not remember may have another history. The next delivery compares it.
         let isKnown =
             progress.lastIndex(of: site.timeline.number) != nil
-            && survey.view.ownEnd <= max(member.progress.end, member.progress.base)
+            && survey.view.ownEnd <= deliveredEnd
         // Before its first delivery an archive may well be empty, but a fault that is known stays one.
         var listed = isKnown || survey.outlook != .clear && survey.outlook == outlook ? survey.outlook : nil
         if mayFilesLeave, listed == .empty || listed == .gap { listed = nil }
@@ -264,7 +274,9 @@ final class ArchiveAudit {
             let hasOneHistory: Bool
             do throws(StorageError) { hasOneHistory = try overlap.hasOneHistory(at: site, cancellation) } catch {
                 // A restore does without a file that precedes its base snapshot, and does not use a corrupt one.
-                if !cancellation.isCancelled, overlap.index <= base || error.isCorruption { continue }
+                // The file of another member may never be readable from here.
+                let isDispensable = overlap.index <= base || error.isCorruption || !overlap.isOfOneMember
+                if isDispensable, !cancellation.isCancelled { continue }
                 throw .failed("two overlapping segments of \(site.directory) could not be compared: \(error)")
             }
             guard hasOneHistory else {

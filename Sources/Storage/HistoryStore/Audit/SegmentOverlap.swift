@@ -2,10 +2,10 @@ import Raft
 import StateStore
 import StorageFiles
 
-/// Two archived segments with one member's ID that have an entry's index in common.
+/// Two archived segments that have an entry's index in common.
 ///
 /// A member that applies entries again after a crash leaves such a pair, and its files agree. If they do not, two
-/// copies of the member have written to one archive, and the timeline cannot be restored. See "Two histories" in
+/// copies of the cluster have written to one archive, and the timeline cannot be restored. See "Two histories" in
 /// docs/architecture/remote-archive.md.
 struct SegmentOverlap: Hashable, Sendable {
     let earlier: ArchiveListing.Entry
@@ -14,18 +14,24 @@ struct SegmentOverlap: Hashable, Sendable {
     /// The last index that both have.
     var index: UInt64 { min(earlier.file.end, later.file.end) }
 
+    var isOfOneMember: Bool { earlier.file.member == later.file.member }
+
     /// Pairs each segment with the one of its member that reaches furthest into it.
     ///
-    /// - Parameter entries: Those of one timeline, in the order of the log.
-    static func all(among entries: some Sequence<ArchiveListing.Entry>) -> [SegmentOverlap] {
+    /// - Parameters:
+    ///   - entries: Those of one timeline, in the order of the log.
+    ///   - acrossMembers: True pairs it with that of any member.
+    static func all(among entries: some Sequence<ArchiveListing.Entry>, acrossMembers: Bool = false) -> [SegmentOverlap]
+    {
         var furthest: [MemberID: ArchiveListing.Entry] = [:]
         var overlaps: [SegmentOverlap] = []
         for entry in entries where !entry.file.isBase && !entry.file.isOpen {
-            let previous = furthest[entry.file.member]
+            let group = acrossMembers ? MemberID.none : entry.file.member
+            let previous = furthest[group]
             if let previous, entry.file.start < previous.file.end {
                 overlaps.append(SegmentOverlap(earlier: previous, later: entry))
             }
-            if entry.file.end > previous?.file.end ?? 0 { furthest[entry.file.member] = entry }
+            if entry.file.end > previous?.file.end ?? 0 { furthest[group] = entry }
         }
         return overlaps
     }

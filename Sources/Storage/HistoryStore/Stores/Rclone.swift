@@ -148,8 +148,15 @@ package struct Rclone: ArchiveStore, Sendable {
             if file.isBase || file.end <= chain.last?.end ?? 0 { redundant.append(file) } else { chain.append(file) }
         }
         for batch in [redundant, chain].flatMap({ $0.chunks(ofCount: Self.maxRemovedAtOnce) }) {
-            try run(
-                ["delete", "--transfers=1", "--checkers=1", path], on: Array(batch), listedIn: scratch(), cancellation)
+            let list = try scratch()
+            do throws(StorageError) {
+                try run(
+                    ["delete", "--transfers=1", "--checkers=1", path], on: Array(batch), listedIn: list, cancellation)
+            } catch {
+                throw .failed(
+                    "cannot remove files from \(path): \(error); check that this key may delete, and that --retention is "
+                        + "longer than any lock of the bucket")
+            }
             Failpoint.hit("prune.removed")
         }
     }
