@@ -50,3 +50,5 @@ jobs:
           Tests/Models/linearizability.py --seed "$GITHUB_RUN_NUMBER"
           Tests/Models/recovery.py --seed "$GITHUB_RUN_NUMBER"
           Tests/Models/large_deletions.py --seed "$GITHUB_RUN_NUMBER"
+          Tests/Models/point_in_time.py
+          Tests/Models/status_prediction.py --rounds 16

@@ -125,9 +125,17 @@ struct ClusterHealthTests {
 
     @Test func laggingMemberIsReportedAndDoesNotLowerTheLoss() {
         let ahead = "etcd_server_proposals_committed_total 70"
-        let text = health(archive(["lag_seconds": 40]) + ahead, archive(["lag_seconds": 50]), archive(), failing: 3)
-            .text
+        let text = health(
+            archive(["lag_seconds": 40, "newest_entry_age_seconds": 40]) + ahead, archive(["lag_seconds": 50]),
+            archive(), failing: 3
+        )
+        .text
         #expect(text.contains("lags by 70 entries") && text.contains("the writes of the last 40 s"))
+    }
+
+    @Test func memberThatHasJustCaughtUpDoesNotLowerTheLoss() {
+        let pages = [16, 1].map { archive(["lag_seconds": $0, "newest_entry_age_seconds": 900]) }
+        #expect(health(pages[0], pages[1]).text.contains("the writes of the last 16 s"))
     }
 
     @Test func cutBetweenTwoFollowersLeavesNoMemberToLose() {

@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Checks the invariants of docs/architecture/remote-archive.md with real members and rclone. Needs an unoptimized build.
 
-Arguments select the scenarios whose names contain them. SEED repeats the random one.
+The scenarios whose rules hold for --archive-dir run with a directory too. SEED repeats the random one.
 """
+import argparse
 import os
 import random
 import re
@@ -10,67 +11,41 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import CTL, NETWORK, SCRATCH, UTL, Client, Member, Rejected, b64, children, ports, until, utl
+from archives import CALLS, DOWNLOADS, WRITE_ONCE, Cluster, Directory, Encrypted, Remote
+from archives import calls, ctl, expect_log, fail, health, hold, last_index, metrics, moment, obscure, seeded, uploads
+from harness import SCRATCH, UTL, Rejected, b64, children, unb64, until
 
-RCLONE = shutil.which("rclone") or sys.exit("error: rclone is not installed")
-BUCKET, FAULT, CALLS = (Path(SCRATCH, name) for name in ("bucket", "fault", "calls"))
-REMOTE = "store:prod"
-FILES = BUCKET / "prod"
-
-
-def set_up():
-    """Puts a program before rclone that logs each call, and fails those that match the pattern in FAULT."""
-    BUCKET.mkdir()
-    wrapper = Path(SCRATCH, "rclone")
-    wrapper.write_text(
-        f'#!/bin/sh\necho "$*" >>{CALLS}\n'
-        f'if echo "$*" | grep -qEf {FAULT}; then echo "the store is down" >&2; exit 5; fi\nexec {RCLONE} "$@"\n'
-    )
-    wrapper.chmod(0o755)
-    fail("")
-    os.environ.update(PATH=f"{SCRATCH}:{os.environ['PATH']}", RCLONE_CONFIG="/dev/null")
-    os.environ.update(RCLONE_CONFIG_STORE_TYPE="alias", RCLONE_CONFIG_STORE_REMOTE=str(BUCKET))
+KINDS = {kind.__name__.lower(): kind for kind in (Remote, Encrypted, Directory)}
 
 
-def fail(pattern):
-    FAULT.write_text(pattern)
+def runs_with(*kinds):
+    """Names the kinds of archives for a scenario. The default is a plain remote."""
+
+    def mark(scenario):
+        scenario.kinds = kinds
+        return scenario
+
+    return mark
 
 
-def tool(command, *arguments, status=0):
-    found, output = utl(command, "--archive-remote", REMOTE, *arguments)
-    assert found == status, output
-    return output
-
-
-def follow_runbook(heading, **variables):
+def follow_runbook(archive, heading, **variables):
     """Runs the commands of a section, of which the last must succeed, and returns their output."""
     page = (Path(__file__).resolve().parents[2] / "docs/runbooks/cluster-waits-for-its-archive.md").read_text()
     section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     script = "".join(re.findall(r"```sh\n(.*?)```", section, re.S)).replace("etcliteutl", '"$UTL"')
-    done = subprocess.run(["sh", "-c", script], env=os.environ | variables | {"REMOTE": REMOTE, "UTL": UTL}, capture_output=True, text=True)
+    environment = os.environ | variables | {"REMOTE": archive.path, "UTL": UTL}
+    done = subprocess.run(["sh", "-c", script], env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     return done.stdout + done.stderr
 
 
-def timelines():
-    return {path.name.split(".")[0] for path in FILES.glob("*.zst")}
-
-
-def segments():
-    return sorted(FILES.glob("*.log-*.zst"))
-
-
-def metrics(member):
-    lines = member.request("GET", "/metrics")[1].decode().splitlines()
-    return dict(line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
-
-
 def status(member):
     """Returns the output of `status --check`, which must fail."""
-    done = subprocess.run([CTL, "--endpoints", member.url, "status", "--check"], capture_output=True, text=True)
+    done = ctl(member, "status", "--check")
     assert done.returncode == 1, done.stdout
     return done.stdout
 
@@ -81,98 +56,22 @@ def set_clock_back(member, days):
     member.environment |= {"LD_PRELOAD": f"{SCRATCH}/clock.so", "DAYS_BACK": str(days)}
 
 
-def expect_log(member, text):
-    assert until(lambda: text in member.log_since_start(), 90, 0.1), f"no {text!r} in:\n{member.log()[-3000:]}"
+def forget_progress(member):
+    """Makes a stopped member upload its files again."""
+    (progress,) = Path(member.dir).glob("member/history/*.progress")
+    progress.unlink()
 
 
-def expect_outlook(member, reason):
-    assert until(lambda: f'etclite_archive_return_blocked{{reason="{reason}"}}' in metrics(member), 90, 0.5), member.log()[-3000:]
+def archive_one_write(archive):
+    """Leaves the timeline of a cluster that is lost, and returns its keys."""
+    cluster = Cluster(archive, prefix="lost", returns=False).found()
+    cluster.write()
+    cluster.lose()
+    return cluster.keys
 
 
-class Cluster:
-    """The members, and a model of what their clients know: the archived keys, and the highest revision and v2 index."""
-
-    def __init__(self, size=1, *flags, prefix="m"):
-        urls = {f"{prefix}{number}": f"http://127.0.0.1:{next(ports)}" for number in range(size)}
-        own = ["--auto-join", f"--archive-remote={REMOTE}", f"--initial-restore={REMOTE}", "--archive-interval=2s"]
-        self.members = [Member(name, urls, [*own, *flags], {}) for name in urls]
-        self.founder = self.members[0]
-        self.keys, self.revision, self.v2_index = {}, 0, 0
-
-    def start(self):
-        for member in self.members:
-            if not member.process or not member.is_running():
-                member.start()
-
-    def found(self):
-        follow_runbook("No data")
-        self.start()
-        self.expect_serving()
-        return self
-
-    def put(self, size=8):
-        key, value = b64(os.urandom(8).hex()), b64(os.urandom(size))
-        revision = int(self.founder.v3("kv/put", key=key, value=value)["header"]["revision"])
-        assert revision > self.revision, "a revision is repeated"
-        self.revision = revision
-        return {key: value}
-
-    def write(self):
-        """Returns once the write is archived."""
-        self.keys |= self.put()
-        self.wait_for_archive()
-
-    def wait_for_archive(self):
-        index = int(self.founder.v3("maintenance/status")["raftIndex"])
-
-        def is_archived():
-            page = metrics(self.founder)
-            # A member that has just started may serve before its archiver has reported.
-            newest, restorable = (page.get(f'etclite_archive_{name}{{destination="remote"}}', 0) for name in ("newest_index", "restorable"))
-            return int(newest) >= index and restorable == "1"
-
-        assert until(is_archived, 90, 0.3), self.founder.log()[-3000:]
-
-    def expect_keys(self):
-        for member in self.members:
-            member.wait_until_serving()
-            found = member.v3("kv/range", key=b64("0"), range_end=b64("g")).get("kvs", [])
-            assert {pair["key"]: pair["value"] for pair in found} == self.keys, member.log()[-3000:]
-
-    def expect_serving(self):
-        self.expect_keys()
-        index = int(re.search(rb'"modifiedIndex":(\d+)', self.founder.request("PUT", "/v2/keys/k?value=v")[1])[1])
-        assert index > self.v2_index, "a v2 index is repeated"
-        self.v2_index = index
-
-    def expect_waiting(self, reason):
-        expect_log(self.founder, reason)
-        for member in self.members:
-            if member.is_running():
-                assert until(lambda: "auto-join" in member.log_since_start(), 90, 0.1)
-                assert member.request("GET", "/livez")[0] == 200 and member.request("GET", "/readyz")[0] == 503
-                try:
-                    Client(member.port, 0.3).v3("kv/put", key=b64("early"))
-                except (Rejected, *NETWORK):
-                    continue
-                raise AssertionError(f"{member.name} has acknowledged a write")
-
-    def lose(self, members=None):
-        """Kills the members, lets their uploads end, and empties their volumes."""
-        members = members or self.members
-        for member in members:
-            member.kill()
-        for member in members:
-            assert until(lambda: subprocess.run(["pgrep", "-f", member.dir + "/"], capture_output=True).returncode, 90, 0.1)
-            shutil.rmtree(member.dir, ignore_errors=True)
-
-    def lose_and_start(self):
-        self.lose()
-        self.start()
-
-
-def three_members_return_only_when_all_are_empty():
-    cluster = Cluster(3).found()
+def three_members_return_only_when_all_are_empty(archive):
+    cluster = Cluster(archive, 3).found()
     cluster.write()
     first, second, third = cluster.members
     # Neither a write, nor a restart, nor a member that joins needs the store.
@@ -182,7 +81,7 @@ def three_members_return_only_when_all_are_empty():
     second.kill()
     cluster.start()
     cluster.expect_serving()
-    expect_outlook(first, "unreachable")
+    cluster.expect_outlook("unreachable")
     fail("")
     cluster.write()
     third.kill()
@@ -203,16 +102,16 @@ def three_members_return_only_when_all_are_empty():
     assert third.process.wait(120) == -signal.SIGKILL
     del third.environment["ETCLITE_FAILPOINT"]
     first.stop()
-    assert len(timelines()) == 1
+    assert len(archive.timelines()) == 1
     cluster.lose_and_start()
     cluster.expect_serving()
     cluster.write()
     assert re.search(r"restored timeline .* which is \d+ s old", first.log_since_start())
-    expect_outlook(first, "none")
+    cluster.expect_outlook("none")
 
 
-def founding_that_is_given_up_leaves_no_copy_of_the_store():
-    cluster = Cluster(3).found()
+def founding_that_is_given_up_leaves_no_copy_of_the_store(archive):
+    cluster = Cluster(archive, 3).found()
     cluster.write()
     first, second, third = cluster.members
     first.kill()
@@ -234,13 +133,11 @@ def founding_that_is_given_up_leaves_no_copy_of_the_store():
     assert [path for member in cluster.members for path in Path(member.dir).glob("former-members/*")] == [kept]
 
 
-def no_revision_is_repeated_through_random_faults_and_a_clock_that_goes_back():
-    seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
-    print("SEED", seed, flush=True)
-    chance = random.Random(seed)
-    cluster = Cluster().found()
+def no_revision_is_repeated_through_random_faults_and_a_clock_that_goes_back(archive):
+    chance = seeded()
+    cluster = Cluster(archive).found()
     cluster.write()
-    steps = ["^lsf", "^copy(to)? store:", "^touch .*seen", "ignore-times .*base-", "^touch .*timeline"]
+    steps = ["^lsf", "^copy(to)? store:", uploads("seen"), uploads("base-"), uploads("timeline")]
     for days, step in enumerate(chance.sample(steps, len(steps))):
         # Clients see revisions that the archive never gets.
         fail(".")
@@ -251,7 +148,7 @@ def no_revision_is_repeated_through_random_faults_and_a_clock_that_goes_back():
         cluster.start()
         cluster.expect_waiting("the store is down")
         chance.choice([cluster.lose, cluster.founder.kill, lambda: None])()
-        fail("ignore-times .*log-")
+        fail(uploads("log-"))
         cluster.start()
         cluster.expect_serving()
         if chance.random() < 0.5:
@@ -260,15 +157,17 @@ def no_revision_is_repeated_through_random_faults_and_a_clock_that_goes_back():
     cluster.put()
 
 
-def wrong_password_starts_no_empty_cluster_and_is_not_logged():
-    right, wrong = (subprocess.check_output([RCLONE, "obscure", word], text=True).strip() for word in ("right", "wrong"))
+def wrong_password_starts_no_empty_cluster_and_is_not_logged(archive):
+    right, wrong = obscure("right"), obscure("wrong")
     os.environ.update(RCLONE_CONFIG_STORE_TYPE="crypt", RCLONE_CONFIG_STORE_PASSWORD=right, RCLONE_VERBOSE="2", RCLONE_DRY_RUN="true")
-    cluster = Cluster()
+    cluster = Cluster(archive)
     cluster.start()
     cluster.expect_waiting("lists no data")
-    assert re.search(f"wrong password or path .* etcliteutl mark-new --archive-remote {REMOTE}", cluster.founder.log())
-    cluster.found().write()
-    tool("mark-new", status=1)
+    assert re.search(f"wrong password or path .* etcliteutl mark-new --archive-remote {archive.path}", cluster.founder.log())
+    follow_runbook(archive, "No data")
+    cluster.expect_serving()
+    cluster.write()
+    archive.tool("mark-new", status=1)
     for password, reason in (wrong, "lists no data"), ("hunter2", "failed to decrypt password"):
         cluster.founder.environment["RCLONE_CONFIG_STORE_PASSWORD"] = password
         cluster.lose_and_start()
@@ -279,11 +178,11 @@ def wrong_password_starts_no_empty_cluster_and_is_not_logged():
     assert not any(secret in cluster.founder.log() for secret in (right, wrong, "hunter2"))
 
 
-def copy_waits_for_a_writing_original_and_a_person_chooses_between_them():
-    original = Cluster().found()
+def copy_waits_for_a_writing_original_and_a_person_chooses_between_them(archive):
+    original = Cluster(archive).found()
     original.write()
-    (timeline,) = timelines()
-    copy = Cluster(1, "--archive-interval=8s", prefix="copy")
+    (timeline,) = archive.timelines()
+    copy = Cluster(archive, 1, "--archive-interval=8s", prefix="copy")
     copy.start()
     assert until(lambda: original.write() or "is growing" in copy.founder.log(), 90)
     assert "restoring" not in copy.founder.log()
@@ -291,51 +190,51 @@ def copy_waits_for_a_writing_original_and_a_person_chooses_between_them():
     copy.expect_serving()
     copy.write()
     copy.lose()
-    expect_outlook(original.founder, "other_timeline")
+    original.expect_outlook("other_timeline")
     original.write()
-    expect_outlook(original.founder, "no_latest_timeline")
+    original.expect_outlook("no_latest_timeline")
     original.lose_and_start()
     original.expect_waiting("etcliteutl choose")
-    before = set(FILES.iterdir())
-    assert "has 2 timelines" in follow_runbook("Several timelines", TIMELINE=timeline)
+    before = set(archive.root.iterdir())
+    assert "has 2 timelines" in follow_runbook(archive, "Several timelines", TIMELINE=timeline)
     original.revision = copy.revision
     original.expect_serving()
     original.write()
-    assert before < set(FILES.iterdir())
+    assert before < set(archive.root.iterdir())
     # The choice has lapsed.
     original.lose_and_start()
     original.expect_serving()
 
 
-def timeline_that_a_person_rejected_does_not_win_when_it_grows():
-    original = Cluster().found()
+def timeline_that_a_person_rejected_does_not_win_when_it_grows(archive):
+    original = Cluster(archive).found()
     original.write()
-    (timeline,) = timelines()
-    copy = Cluster(prefix="copy")
+    (timeline,) = archive.timelines()
+    copy = Cluster(archive, prefix="copy")
     copy.start()
     copy.founder.wait_until_serving()
-    tool("choose", "--timeline", timeline)
+    archive.tool("choose", "--timeline", timeline)
     copy.write()
     copy.lose()
     original.lose_and_start()
     original.expect_waiting("etcliteutl choose")
     # The end of this timeline is neither the latest state nor the chosen one.
     original.lose()
-    tool("choose", "--timeline", timeline, "--to", "4")
-    assert "has 2 timelines" in tool("restore", "--dry-run", status=1)
+    archive.tool("choose", "--timeline", timeline, "--to", "4")
+    assert "has 2 timelines" in archive.tool("restore", "--dry-run", status=1)
 
 
-def cluster_that_was_only_cut_off_is_not_passed_over():
-    original = Cluster().found()
+def cluster_that_was_only_cut_off_is_not_passed_over(archive):
+    original = Cluster(archive).found()
     original.write()
     original.founder.kill()
-    fail("ignore-times")
-    successor = Cluster(prefix="next")
+    fail(uploads("zst"))
+    successor = Cluster(archive, prefix="next")
     successor.start()
     successor.expect_waiting("have not reached")
     successor.founder.kill()
     # This removes the records that an attempt to upload has left, as if the store had been down for those too.
-    for path in FILES.glob("seen.*"):
+    for path in archive.root.glob("seen.*"):
         if not path.name.split(".")[1].endswith("-0"):
             path.unlink()
     fail("")
@@ -345,29 +244,21 @@ def cluster_that_was_only_cut_off_is_not_passed_over():
     original.lose()
     successor.start()
     successor.founder.wait_until_serving()
-    expect_outlook(successor.founder, "no_latest_timeline")
+    successor.expect_outlook("no_latest_timeline")
 
 
-def old_copy_of_a_volume_uploads_nothing_and_says_why():
-    cluster = Cluster().found()
+@runs_with(Remote, Directory)
+def old_copy_of_a_volume_uploads_nothing_and_says_why(archive):
+    cluster = Cluster(archive).found()
     member = cluster.founder
-    member.stop()
-    shutil.copytree(member.dir, f"{SCRATCH}/copy")
-    cluster.start()
-    cluster.expect_serving()
-    for _ in range(10):
-        cluster.put()
-    cluster.wait_for_archive()
-    cluster.lose()
-    before = set(FILES.iterdir())
-    os.rename(f"{SCRATCH}/copy", member.dir)
+    put_back_old_volumes(cluster, [member])
+    cluster.keys, cluster.revision = {}, 0
+    before = archive.contents()
     # A listing that precedes the first upload promises no return.
     member.command.append("--archive-interval=1h")
-    CALLS.write_text("")
     cluster.start()
     member.wait_until_serving()
-    assert until(lambda: "lsf" in CALLS.read_text(), 90, 0.1)
-    expect_outlook(member, "other_timeline")
+    cluster.expect_outlook("other_timeline")
     member.kill()
     member.command.pop()
     # With another date, a base snapshot of the wrong history is due at once.
@@ -376,32 +267,30 @@ def old_copy_of_a_volume_uploads_nothing_and_says_why():
     cluster.start()
     assert until(lambda: set(Path(member.dir).rglob("base-*.db")) - bases, 90, 0.1)
     expect_log(member, "an old copy of the data directory")
-    expect_outlook(member, "other_timeline")
-    assert set(FILES.iterdir()) == before
+    member.wait_until_serving()
+    cluster.expect_outlook("other_timeline")
+    assert archive.contents() == before
     # A new timeline ends the conflict, and leaves the earlier one as it is.
-    (earlier,) = timelines()
-    contents = {path: path.read_bytes() for path in FILES.glob(f"{earlier}.log-*")}
+    (earlier,) = archive.timelines()
     member.stop()
     member.command.append("--force-new-cluster")
     cluster.start()
-    cluster.revision = 0
     cluster.expect_keys()
     cluster.write()
-    expect_outlook(member, "none")
-    assert all(path.read_bytes() == data for path, data in contents.items())
-    assert set(FILES.glob(f"{earlier}.base-*")) <= before
-    tool("verify", "--timeline", earlier)
+    cluster.expect_outlook("none")
+    assert before.items() <= archive.contents().items()
+    assert set(archive.bases(earlier)) <= set(before)
+    archive.tool("verify", "--timeline", earlier)
 
 
-def status_counts_the_writes_that_were_dropped_during_an_outage():
-    cluster = Cluster(1, "--history-max-bytes=2MiB").found()
+def status_counts_the_writes_that_were_dropped_during_an_outage(archive):
+    cluster = Cluster(archive, 1, "--history-max-bytes=2MiB").found()
     member = cluster.founder
     cluster.write()
     fail(".")
-    while "drops entries" not in member.log():
-        cluster.keys |= cluster.put(100_000)
+    assert until(lambda: cluster.keys.update(cluster.put(100_000)) or "drops entries" in member.log(), 90, 0)
     for _ in range(2):
-        assert until(lambda: metrics(member)['etclite_archive_restorable{destination="remote"}'] == "0", 30, 0.3)
+        assert until(lambda: metrics(member).get('etclite_archive_restorable{destination="remote"}') == "0", 30, 0.3)
         assert "Lost with all disks: possibly everything" in status(member)
         member.stop()
         cluster.start()
@@ -414,90 +303,98 @@ def status_counts_the_writes_that_were_dropped_during_an_outage():
 
 def put_back_old_volumes(cluster, members):
     """Archives ten writes, and puts back the volumes that these members had before them."""
-    for member in cluster.members:
-        member.stop()
+    cluster.stop()
+    for member in members:
         shutil.copytree(member.dir, member.dir + "-copy")
     cluster.start()
     cluster.expect_serving()
     for _ in range(10):
         cluster.keys |= cluster.put()
     cluster.wait_for_archive()
-    for member in cluster.members:
-        member.stop()
+    cluster.stop()
     for member in members:
         shutil.rmtree(member.dir)
         os.rename(member.dir + "-copy", member.dir)
 
 
-def old_volumes_that_overtake_the_archive_do_not_spoil_it():
-    cluster = Cluster(3).found()
+@runs_with(Remote, Directory)
+def old_volumes_that_overtake_the_archive_do_not_spoil_it(archive):
+    cluster = Cluster(archive, 3).found()
     put_back_old_volumes(cluster, cluster.members)
     archived, cluster.keys, cluster.revision = cluster.keys, {}, 0
-    fail(".")
+    archive.cut_off()
     cluster.start()
     cluster.expect_keys()
     for _ in range(30):
         cluster.put()
     # The restart hides from the new processes where the copies ended.
     for member in cluster.members:
-        member.stop()
+        member.kill()
+    archive.repair()
     cluster.start()
-    fail("")
     for member in cluster.members:
         expect_log(member, "a different history for the same indexes")
-        expect_outlook(member, "other_timeline")
-    assert "Returns by itself: no, it would return with another" in status(cluster.founder)
+        member.wait_until_serving()
+        cluster.expect_outlook("other_timeline", member)
+    text = status(cluster.founder)
+    assert not cluster.returns or "Returns by itself: no, it would return with another" in text, text
     cluster.keys = archived
-    cluster.lose_and_start()
+    cluster.lose_and_recover()
     cluster.expect_keys()
 
 
-def expect_two_histories(member):
-    expect_outlook(member, "two_histories")
-    expect_log(member, "have different histories for the same indexes")
-    text = status(member)
-    assert "Returns by itself: no, it would wait, because two copies" in text and "Lost with all disks: possibly everything" in text, text
+def expect_two_histories(cluster):
+    cluster.expect_outlook("two_histories")
+    expect_log(cluster.founder, "have different histories for the same indexes")
+    text = status(cluster.founder)
+    assert "Lost with all disks: possibly everything" in text, text
+    assert not cluster.returns or "Returns by itself: no, it would wait, because two copies" in text, text
 
 
-def old_volumes_that_could_not_compare_promise_no_return():
-    cluster = Cluster().found()
+@runs_with(Remote, Directory)
+def old_volumes_that_cannot_compare_upload_nothing(archive):
+    cluster = Cluster(archive).found()
     member = cluster.founder
-    put_back_old_volumes(cluster, cluster.members)
-    cluster.keys, cluster.revision = {}, 0
-    # The pipe holds up the first listing until the member has overtaken the archive. No upload is due by then.
-    FAULT.unlink()
-    os.mkfifo(FAULT)
+    put_back_old_volumes(cluster, [member])
+    archived, cluster.keys, cluster.revision = cluster.keys, {}, 0
+    before = archive.contents()
+    archive.make_unreadable(before)
+    # The first listing of a remote waits until the member has overtaken the archive. No upload is due by then.
+    hold("^lsf")
     member.command.append("--archive-interval=1h")
     cluster.start()
     cluster.expect_keys()
     for _ in range(30):
         cluster.put()
-    with FAULT.open("w"):
-        FAULT.unlink()
-        fail(f"^copyto {REMOTE}/")
-    assert not until(lambda: 'etclite_archive_return_blocked{reason="none"}' in metrics(member), 5, 0.5)
-    assert "Returns by itself: not known" in status(member)
+    hold("")
+    assert not until(lambda: "none" in cluster.outlooks(member), 2, 0.3)
+    assert not health(member).get("returnsByItself")
     member.kill()
     member.command.pop()
     cluster.start()
     member.wait_until_serving()
-    cluster.wait_for_archive()
-    expect_outlook(member, "unreachable")
-    expect_log(member, "could not be compared")
-    fail("")
-    expect_two_histories(member)
-    tool("verify", status=1)
+    assert until(lambda: cluster.metric("failures_total") > 1 or set(archive.files()) != set(before), 90, 0.2)
+    assert set(archive.files()) == set(before)
+    cluster.expect_outlook("unreachable")
+    status(member)
+    archive.repair()
+    expect_log(member, "a different history for the same indexes")
+    cluster.expect_outlook("other_timeline")
+    cluster.lose()
+    assert archive.contents() == before
+    assert archive.restored_keys() == archived
 
 
-def live_clone_with_the_same_ids_is_reported_by_both():
-    original = Cluster().found()
+@runs_with(Remote, Directory)
+def live_clone_with_the_same_ids_is_reported_by_both(archive):
+    original = Cluster(archive, 1, "--archive-interval=2s").found()
     original.write()
     member = original.founder
     member.stop()
-    clone = Cluster(prefix="clone")
+    clone = Cluster(archive, 1, "--archive-interval=2s", prefix="clone")
     shutil.copytree(member.dir, clone.founder.dir)
     clone.keys = dict(original.keys)
-    common = max(int(path.name.split("-")[3]) for path in segments())
+    common = last_index(archive.segments()[-1])
     original.start()
     original.expect_keys()
     original.wait_for_archive()
@@ -507,57 +404,72 @@ def live_clone_with_the_same_ids_is_reported_by_both():
     for _ in range(5):
         clone.put()
     clone.wait_for_archive()
-    expect_outlook(member, "other_timeline")
+    original.expect_outlook("other_timeline")
     # Fewer than the clone's, so that the segments get other names.
     for _ in range(3):
         original.put()
     for cluster in original, clone:
-        expect_two_histories(cluster.founder)
+        expect_two_histories(cluster)
     clone.lose()
     # The knowledge is in the archive, not in the process.
     member.kill()
     original.start()
     member.wait_until_serving()
-    expect_two_histories(member)
-    original.lose_and_start()
-    original.expect_waiting("belongs to another history")
-    (timeline,) = timelines()
-    follow_runbook("Two histories", TIMELINE=timeline, INDEX=str(common), ASIDE="store:aside")
+    expect_two_histories(original)
+    original.lose()
+    (timeline,) = archive.timelines()
+    if original.returns:
+        original.start()
+        original.expect_waiting("belongs to another history")
+        follow_runbook(archive, "Two histories", TIMELINE=timeline, INDEX=str(common), ASIDE="store:aside")
+    else:
+        assert "belongs to another history" in archive.tool("restore", "--dry-run", status=1)
+        for path in archive.files():
+            if last_index(path) > common:
+                path.unlink()
+        original.lose_and_recover()
     original.expect_serving()
 
 
-def one_old_volume_and_a_torn_upload_stop_no_upload():
-    cluster = Cluster(3).found()
-    put_back_old_volumes(cluster, [cluster.founder])
-    torn = max(segments(), key=lambda path: path.name.split("-")[3])
+@runs_with(Encrypted, Directory)
+def one_old_volume_and_a_torn_upload_stop_no_upload(archive):
+    cluster = Cluster(archive, 2).found()
+    member = cluster.founder
+    own = format(int(member.v3("maintenance/status")["header"]["member_id"]), "x")
+    put_back_old_volumes(cluster, [member])
+    torn = [path for path in archive.segments() if own in path.name][-1]
     intact = torn.read_bytes()
     torn.write_bytes(intact[:-9])
-    # With rclone's encryption, the download of such a file fails.
-    fail(f"^copyto {REMOTE}/{torn.name}")
+    CALLS.write_text("")
     cluster.start()
     cluster.expect_keys()
     cluster.write()
-    assert f"copyto {REMOTE}/" in CALLS.read_text(), "nothing was compared"
-    assert "different history" not in cluster.founder.log()
-    # The member has uploaded some entries twice, which blocks no return.
-    torn.write_bytes(intact)
-    fail("")
-    assert until(lambda: "/overlap" in CALLS.read_text(), 90, 0.1)
-    expect_outlook(cluster.founder, "none")
-    # The comparisons end when the member has passed the files that it found.
-    cluster.write()
-    cluster.write()
-    CALLS.write_text("")
-    assert until(lambda: cluster.write() or CALLS.read_text().count("lsf") > 6, 90)
-    assert not re.search(f"copyto {REMOTE}/.* {cluster.founder.dir}/", CALLS.read_text())
+    assert "different history" not in member.log()
+    # The member has uploaded some entries twice, which blocks no restore.
+    cluster.expect_outlook("none")
+    assert archive.restored_keys() == cluster.keys
+    if isinstance(archive, Remote):
+        # Each listing tries a torn file again.
+        torn.write_bytes(intact)
+        downloads, listings = f"^copyto store:.* by {member.name}$", f"^lsf.* by {member.name}$"
+        assert calls(downloads), "nothing was compared"
+
+        def compares_nothing():
+            CALLS.write_text("")
+            cluster.write()
+            assert until(lambda: len(calls(listings)) > 1, 90, 0.1)
+            return not calls(downloads)
+
+        # The comparisons end when the member has passed the files that it found.
+        assert until(compares_nothing, 60), calls(downloads)
 
 
-def write_that_is_archived_during_the_restore_is_not_lost():
-    cluster = Cluster().found()
+def write_that_is_archived_during_the_restore_is_not_lost(archive):
+    cluster = Cluster(archive).found()
     cluster.write()
     cluster.write()
     cluster.lose()
-    last = segments()[-1]
+    last = archive.segments()[-1]
     late = last.rename(Path(SCRATCH, "late"))
     cluster.founder.environment["ETCLITE_FAILPOINT"] = "restore.replayed:3000ms"
     cluster.start()
@@ -566,14 +478,14 @@ def write_that_is_archived_during_the_restore_is_not_lost():
     cluster.expect_serving()
 
 
-def corrupt_end_and_long_gap_wait_for_a_person():
-    cluster = Cluster().found()
+def corrupt_end_and_long_gap_wait_for_a_person(archive):
+    cluster = Cluster(archive).found()
     cluster.write()
-    keys, count = dict(cluster.keys), len(segments())
+    keys, count = dict(cluster.keys), len(archive.segments())
     for _ in range(5):
         cluster.write()
     cluster.lose()
-    last = segments()[-1]
+    last = archive.segments()[-1]
     intact = last.read_bytes()
     last.write_bytes(intact[:-9])
     cluster.start()
@@ -582,37 +494,37 @@ def corrupt_end_and_long_gap_wait_for_a_person():
     assert text.startswith("Unknown: no member serves yet") and "docs/runbooks/cluster-waits-for-its-archive.md" in text, text
     cluster.lose()
     last.write_bytes(intact)
-    segments()[count].unlink()
+    archive.segments()[count].unlink()
     cluster.start()
     cluster.expect_waiting("would cost more than one")
     timeline, index = re.search(r"timeline (\S+), .* a gap follows index (\d+)", cluster.founder.log_since_start()).groups()
-    assert "has a gap" in follow_runbook("A gap or a corrupt file", TIMELINE=timeline, INDEX=index)
+    assert "has a gap" in follow_runbook(archive, "A gap or a corrupt file", TIMELINE=timeline, INDEX=index)
     cluster.keys = keys
     cluster.expect_serving()
     cluster.write()
     # The accepted gap fails the scheduled verification only while it is recent.
-    tool("verify", "--since=1h ago", status=1)
-    tool("verify", "--since=1s ago", "--timeline", timeline, status=1)
-    assert tool("verify", "--since=1s ago").count("another has replaced it") == 1
+    archive.tool("verify", "--since=1h ago", status=1)
+    archive.tool("verify", "--since=1s ago", "--timeline", timeline, status=1)
+    assert archive.tool("verify", "--since=1s ago").count("another has replaced it") == 1
 
 
-def short_gap_is_accepted():
-    cluster = Cluster().found()
+def short_gap_is_accepted(archive):
+    cluster = Cluster(archive).found()
     cluster.write()
-    count = len(segments())
+    count = len(archive.segments())
     for _ in range(2):
         cluster.put()
         cluster.wait_for_archive()
     cluster.lose()
-    segments()[count].unlink()
-    cluster.founder.command.append("--archive-interval=25s")
+    archive.segments()[count].unlink()
+    cluster.founder.command.append("--archive-interval=15s")
     cluster.start()
     cluster.expect_serving()
     expect_log(cluster.founder, "a gap costs the entries")
 
 
-def forced_cluster_delivers_its_earlier_timeline_first_and_needs_no_mark():
-    cluster = Cluster(1, "--initial-restore=")
+def forced_cluster_delivers_its_earlier_timeline_first_and_needs_no_mark(archive):
+    cluster = Cluster(archive, 1, "--initial-restore=")
     cluster.start()
     cluster.expect_serving()
     cluster.write()
@@ -625,58 +537,63 @@ def forced_cluster_delivers_its_earlier_timeline_first_and_needs_no_mark():
     cluster.expect_serving()
     cluster.write()
     cluster.founder.command.pop()
-    assert len(timelines()) == 2
+    assert len(archive.timelines()) == 2
     cluster.lose_and_start()
     cluster.expect_serving()
-    tool("verify")
-    tool("restore", "--dry-run")
+    archive.tool("verify")
+    archive.tool("restore", "--dry-run")
 
 
-def emptied_bucket_is_filled_again_and_lost_files_start_no_empty_cluster():
-    cluster = Cluster().found()
+@runs_with(Remote, Directory)
+def emptied_archive_is_filled_again_and_lost_files_start_no_empty_cluster(archive):
+    cluster = Cluster(archive).found()
     cluster.write()
-    FILES.rename(BUCKET / "gone")
-    expect_log(cluster.founder, "no longer lists")
+    archive.empty()
+    # An idle member notices it too.
+    assert until(archive.files, 90, 0.1), cluster.founder.log()[-3000:]
+    assert cluster.metric("failures_total")
     cluster.write()
-    cluster.lose_and_start()
+    cluster.lose_and_recover()
     cluster.expect_serving()
     cluster.lose()
-    (FILES / "new-archive").touch()
-    latest = next(FILES.glob("seen.*")).name.split(".")[1].split("-")[0]
-    for path in FILES.glob(latest + "-*"):
+    if not cluster.returns:
+        return
+    (archive.root / "new-archive").touch()
+    latest = next(archive.root.glob("seen.*")).name.split(".")[1].split("-")[0]
+    for path in archive.files(timeline=latest):
         path.unlink()
-    assert "are missing" in tool("verify", status=1)
-    for path in FILES.glob("*.zst"):
+    assert "are missing" in archive.tool("verify", status=1)
+    for path in archive.files():
         path.unlink()
     cluster.start()
     cluster.expect_waiting("it has no base snapshot")
 
 
-def interrupted_prune_leaves_a_sound_archive_and_its_records():
-    cluster = Cluster(1, "--history-retention=2s").found()
-    assert until(lambda: cluster.write() or len(list(FILES.glob("*.base-*"))) > 5, 90)
+def interrupted_prune_leaves_a_sound_archive_and_its_records(archive):
+    cluster = Cluster(archive, 1, "--history-retention=2s").found()
+    assert until(lambda: cluster.write() or len(archive.bases()) > 5, 90)
     cluster.lose()
-    before = set(FILES.iterdir())
-    tool("prune", "--retention=1s", "--dry-run")
-    fail("^copyto .*base-")
-    tool("prune", "--retention=1s", status=1)
+    before = set(archive.root.iterdir())
+    archive.tool("prune", "--retention=1s", "--dry-run")
+    fail("^copyto store:.*base-")
+    archive.tool("prune", "--retention=1s", status=1)
     fail("")
-    assert set(FILES.iterdir()) == before
+    assert set(archive.root.iterdir()) == before
     os.environ["ETCLITE_FAILPOINT"] = "prune.removed"
-    tool("prune", "--retention=1s", status=-signal.SIGKILL)
+    archive.tool("prune", "--retention=1s", status=-signal.SIGKILL)
     del os.environ["ETCLITE_FAILPOINT"]
     CALLS.write_text("")
-    tool("verify")
+    archive.tool("verify")
     assert not re.search("copyto .*log-", CALLS.read_text()), "segments are fetched one by one"
-    tool("prune", "--retention=1s")
-    tool("verify")
-    assert {re.split("[.-]", path.name)[2] for path in before - set(FILES.iterdir())} == {"base", "log"}
+    archive.tool("prune", "--retention=1s")
+    archive.tool("verify")
+    assert {re.split("[.-]", path.name)[2] for path in before - set(archive.root.iterdir())} == {"base", "log"}
     cluster.start()
     cluster.expect_serving()
 
 
-def recorder_uploads_and_a_missing_rclone_fails_the_start():
-    cluster = Cluster()
+def recorder_uploads_and_a_missing_rclone_fails_the_start(archive):
+    cluster = Cluster(archive)
     member = cluster.founder
     member.environment["PATH"] = "/nowhere"
     member.start()
@@ -685,18 +602,18 @@ def recorder_uploads_and_a_missing_rclone_fails_the_start():
     member.start()
     cluster.expect_serving()
     cluster.keys |= cluster.put()
-    flags = f"--data-dir={SCRATCH}/recording", f"--endpoints={member.url}", f"--archive-remote={REMOTE}"
+    flags = f"--data-dir={SCRATCH}/recording", f"--endpoints={member.url}", f"--archive-remote={archive.path}"
     children.append(subprocess.Popen([UTL, "record", *flags], stderr=subprocess.DEVNULL))
-    assert until(lambda: list(FILES.glob("timeline.*")), 90)
+    assert until(lambda: list(archive.root.glob("timeline.*")), 90)
     children[-1].kill()
     cluster.lose()
-    tool("restore", "--data-dir", member.dir, "--name", member.name)
+    archive.tool("restore", "--data-dir", member.dir, "--name", member.name)
     member.start()
     cluster.expect_keys()
 
 
-def full_store_returns_on_a_volume_of_the_same_size():
-    cluster = Cluster(1, "--scrub-interval=0")
+def full_store_returns_on_a_volume_of_the_same_size(archive):
+    cluster = Cluster(archive, 1, "--scrub-interval=0")
     member = cluster.founder
     os.mkdir(member.dir)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=128m,mode=700", "volume", member.dir], check=True)
@@ -719,6 +636,306 @@ def full_store_returns_on_a_volume_of_the_same_size():
     subprocess.run(["umount", "--lazy", member.dir], check=True)
 
 
+def expect_choice_between(archive, cluster, earlier, keys):
+    """The cluster has started empty, beside the timeline `earlier` with these keys."""
+    assert "has 2 timelines" in archive.tool("restore", "--dry-run", status=1)
+    for member in cluster.members:
+        cluster.expect_outlook("no_latest_timeline", member)
+    assert "timeline" in status(cluster.founder).split("Problem:", 1)[1]
+    cluster.lose()
+    archive.tool("prune", "--retention=1s")
+    assert "has 2 timelines" in archive.tool("restore", "--dry-run", status=1)
+    assert archive.restored_keys("--timeline", earlier) == keys
+
+
+@runs_with(Remote, Directory)
+def member_that_starts_empty_by_accident_hides_and_prunes_no_earlier_data(archive):
+    prunes = isinstance(archive, Directory)
+    cluster = Cluster(archive, 1, "--history-retention=2s", *["--archive-retention=2s"] * prunes, returns=False).found()
+    cluster.write()
+    (earlier,) = archive.timelines()
+    keys, cluster.keys, cluster.revision = cluster.keys, {}, 0
+    cluster.lose_and_start()
+    cluster.expect_keys()
+    cluster.write_until(lambda: archive.timelines() != {earlier})
+    (later,) = archive.timelines() - {earlier}
+    first = archive.files(timeline=later)[0]
+    cluster.write_until(lambda: not first.exists() if prunes else len(archive.bases(later)) > 2)
+    expect_choice_between(archive, cluster, earlier, keys)
+
+
+@runs_with(Remote, Directory)
+def cluster_that_starts_empty_hides_no_data_when_a_joiner_uploads_first(archive):
+    keys = archive_one_write(archive)
+    (earlier,) = archive.timelines()
+    cluster = Cluster(archive, 3, returns=False)
+    archive.start_without_uploads(cluster.founder)
+    cluster.found().put()
+    for joiner in cluster.members[1:]:
+        cluster.wait_for_upload(joiner)
+    assert cluster.metric("newest_index") == 0
+    assert "has 2 timelines" in archive.tool("restore", "--dry-run", status=1)
+    archive.repair()
+    cluster.wait_for_upload()
+    expect_choice_between(archive, cluster, earlier, keys)
+
+
+@runs_with(Remote, Directory)
+def restored_and_forced_clusters_replace_their_past_when_a_joiner_uploads_first(archive):
+    cluster = Cluster(archive, 2, returns=False)
+    founder, joiner = cluster.members
+    cluster.keys = archive_one_write(archive)
+    cluster.restore()
+    for count, flags in (2, []), (3, ["--force-new-cluster"]):
+        founder.command += flags
+        archive.start_without_uploads(founder)
+        cluster.start()
+        cluster.expect_serving()
+        cluster.keys |= cluster.put()
+        cluster.wait_for_archive(joiner)
+        assert len(archive.timelines()) == count
+        cluster.expect_outlook("none", joiner)
+        if isinstance(archive, Remote):
+            assert archive.restored_keys() == cluster.keys
+        archive.repair()
+        cluster.wait_for_archive()
+        cluster.expect_outlook("none")
+        founder.kill()
+        cluster.lose([joiner])
+
+
+def timelines_are_listed_in_order_of_time_and_the_latest_is_marked(archive):
+    cluster = Cluster(archive, returns=False)
+    cluster.keys = archive_one_write(archive)
+    order = list(archive.timelines())
+    for _ in range(3):
+        cluster.lose_and_recover()
+        cluster.expect_keys()
+        cluster.write()
+        order += archive.timelines() - set(order)
+    rows = re.findall(r"^  ([0-9a-f]+-[0-9a-f]+)(.*)", archive.tool("choose", status=1), re.M)
+    assert [timeline for timeline, _ in rows] == order, rows
+    assert [timeline for timeline, text in rows if "(latest)" in text] == order[-1:], rows
+
+
+def slow_base_snapshot_holds_back_no_segment(archive):
+    cluster = Cluster(archive, 1, "--history-retention=4s", returns=False).found()
+    cluster.write()
+    hold(uploads("base-"))
+    CALLS.write_text("")
+    cluster.write_until(lambda: calls(uploads("base-")))
+    bases = archive.bases()
+    for _ in range(2):
+        cluster.write()
+    assert archive.bases() == bases and len(calls(uploads("base-"))) == 1
+    cluster.founder.kill()
+    assert archive.restored_keys() == cluster.keys
+    hold("")
+    cluster.lose()
+
+
+def no_uploads_overlap_before_the_record_of_the_timeline(archive):
+    cluster = Cluster(archive, returns=False)
+    cluster.keys = archive_one_write(archive)
+    cluster.restore()
+    history = Path(cluster.founder.dir, "member/history")
+    CALLS.write_text("")
+    hold(uploads("zst"))
+    cluster.start()
+    cluster.expect_keys()
+    cluster.write_until(lambda: list(history.glob("base-*.db")))
+    for slow in "zst", "timeline":
+        hold(uploads(slow))
+        assert until(lambda: calls(uploads(slow)), 90, 0.1)
+        # Each further segment is an occasion to start a second upload.
+        count = len(list(history.glob("log-*.db")))
+        cluster.write_until(lambda: len(list(history.glob("log-*.db"))) > count + 2)
+        assert len(calls(uploads("zst"))) == 1, calls(uploads())
+    hold("")
+    cluster.wait_for_archive()
+    cluster.lose()
+    assert archive.restored_keys() == cluster.keys
+
+
+def write_once_bucket_takes_the_same_records_and_files_again(archive):
+    WRITE_ONCE.touch()
+    cluster = Cluster(archive, 3)
+    # All members find the record of the timeline missing.
+    hold(uploads("timeline"))
+    archive.tool("mark-new")
+    cluster.start()
+    assert until(lambda: len(calls("store:[^ ]*timeline")) >= 3, 90, 0.1)
+    hold("")
+    cluster.expect_serving()
+    cluster.write()
+    member = cluster.members[-1]
+    member.stop()
+    before = archive.contents()
+    forget_progress(member)
+    cluster.start()
+    cluster.expect_serving()
+    cluster.write()
+    for member in cluster.members:
+        cluster.wait_for_archive(member)
+        assert cluster.metric("failures_total", member) == 0, member.log()[-3000:]
+    cluster.lose()
+    assert before.items() <= archive.contents().items()
+    assert archive.restored_keys() == cluster.keys
+
+
+@runs_with(Remote, Encrypted, Directory)
+def file_that_is_uploaded_again_replaces_only_a_torn_one(archive):
+    cluster = Cluster(archive, returns=False).found()
+    for _ in range(2):
+        cluster.write()
+    cluster.stop()
+    *intact, torn = archive.segments()
+    torn.write_bytes(torn.read_bytes()[:-9])
+    # A new upload would bring a new time.
+    for path in intact:
+        os.utime(path, (0, 0))
+    forget_progress(cluster.founder)
+    cluster.start()
+    cluster.expect_keys()
+    cluster.write()
+    cluster.expect_outlook("none")
+    cluster.lose()
+    assert all(path.stat().st_mtime == 0 for path in intact)
+    assert archive.restored_keys() == cluster.keys
+
+
+@runs_with(Remote, Directory)
+def file_with_the_same_name_and_another_history_is_never_replaced(archive):
+    cluster = Cluster(archive, returns=False).found()
+    member = cluster.founder
+    member.stop()
+    shutil.copytree(member.dir, member.dir + "-copy")
+    common = set(archive.files())
+    cluster.start()
+    cluster.expect_keys()
+    cluster.wait_for_archive()
+    cluster.write()
+    cluster.lose()
+    theirs = archive.segments()[-1]
+    data = theirs.read_bytes()
+    for path in set(archive.files()) - common:
+        path.unlink()
+    os.rename(member.dir + "-copy", member.dir)
+    cluster.keys, cluster.revision = {}, 0
+    cluster.start()
+    cluster.expect_keys()
+    cluster.wait_for_archive()
+    # The file arrives after the listing that precedes the first upload, as that of a clone would.
+    theirs.write_bytes(data)
+    cluster.put()
+    assert cluster.index() == last_index(theirs)
+    for _ in range(2):
+        assert until(lambda: "a different history" in member.log_since_start() or theirs.read_bytes() != data, 90, 0.1)
+        assert theirs.read_bytes() == data
+        cluster.expect_outlook("other_timeline")
+        status(member)
+        member.kill()
+        cluster.start()
+        member.wait_until_serving()
+
+
+def restore_needs_no_file_that_is_older_than_its_base(archive):
+    cluster = Cluster(archive, 1, "--history-retention=6s").found()
+    # More than the failed downloads that a restore tolerates.
+    cluster.write_until(lambda: len(archive.segments()) > 14)
+    count = len(archive.bases())
+    cluster.write_until(lambda: len(archive.bases()) > count)
+    cluster.stop()
+    cluster.founder.command.pop()
+    cluster.start()
+    cluster.expect_keys()
+    cluster.write()
+    then, keys = moment(time.time()), dict(cluster.keys)
+    cluster.write()
+    cluster.lose()
+    base = archive.bases()[-1]
+    archive.make_unreadable([path for path in archive.files() if last_index(path) <= last_index(base) and path != base])
+    assert archive.restored_keys() == cluster.keys
+    assert archive.restored_keys("--to", then) == keys
+    cluster.start()
+    cluster.expect_serving()
+
+
+def clean_stop_during_a_slow_first_listing_archives_the_last_write(archive):
+    cluster = Cluster(archive, returns=False).found()
+    cluster.write()
+    cluster.stop()
+    hold("^lsf")
+    cluster.start()
+    cluster.expect_keys()
+    cluster.keys |= cluster.put()
+    cluster.founder.process.terminate()
+    # The listing takes this long, unless the member gives up before.
+    until(lambda: not cluster.founder.is_running(), 8, 0.1)
+    hold("")
+    cluster.founder.process.wait(60)
+    assert archive.restored_keys() == cluster.keys, cluster.founder.log()[-3000:]
+
+
+def verify_accepts_a_timeline_that_has_only_base_snapshots(archive):
+    cluster = Cluster(archive, 2, returns=False)
+    cluster.keys = archive_one_write(archive)
+    (earlier,) = archive.timelines()
+    cluster.restore()
+    for member in cluster.members:
+        member.start()
+        member.wait_until_serving()
+        cluster.put()
+        cluster.wait_for_archive(member)
+    cluster.lose()
+    (timeline,) = archive.timelines() - {earlier}
+    # As if the cluster had been lost before its first segment arrived.
+    for path in archive.segments(timeline):
+        path.unlink()
+    assert len({last_index(path) for path in archive.bases(timeline)}) > 1
+    archive.tool("verify")
+
+
+def founder_logs_that_a_choice_has_lapsed(archive):
+    cluster = Cluster(archive).found()
+    index = cluster.index()
+    cluster.write()
+    archive.tool("choose", "--to", str(index))
+    cluster.write()
+    cluster.lose_and_start()
+    cluster.expect_serving()
+    assert "has lapsed" in cluster.founder.log_since_start(), cluster.founder.log_since_start()
+
+
+def history_diff_status_and_revert_download_only_what_they_need(archive):
+    cluster = Cluster(archive, returns=False).found()
+    cluster.write_until(lambda: len(archive.segments()) > 14)
+    cluster.wait_for_archive()
+    before = str(cluster.index())
+    mistake = cluster.put()
+    after = str(cluster.index())
+    cluster.wait_for_archive()
+    cluster.write()
+    (key,), (timeline,) = (unb64(key).decode() for key in mistake), archive.timelines()
+    others = [unb64(key).decode() for key in cluster.keys]
+
+    def expect_few_downloads(command):
+        names = DOWNLOADS.read_text().split()
+        assert 0 < len(names) < len(archive.files()) / 2, f"{command} has downloaded {names}"
+        DOWNLOADS.write_text("")
+
+    for command, *flags in ("history", "--prefix", "--since", before, "--until", after), ("diff", "--from", before, "--to", after):
+        output = archive.tool(command, "", "--v3", *flags)
+        assert key in output and not any(other in output for other in others), output
+        expect_few_downloads(command)
+    assert timeline in archive.tool("status")
+    expect_few_downloads("status")
+    done = ctl(cluster.founder, "revert", "", "--source", archive.path, "--to", before, "--until", after, "--yes")
+    assert done.returncode == 0, done.stdout + done.stderr
+    expect_few_downloads("revert")
+    cluster.expect_keys()
+
+
 SCENARIOS = (
     no_revision_is_repeated_through_random_faults_and_a_clock_that_goes_back,
     full_store_returns_on_a_volume_of_the_same_size,
@@ -731,35 +948,61 @@ SCENARIOS = (
     old_copy_of_a_volume_uploads_nothing_and_says_why,
     status_counts_the_writes_that_were_dropped_during_an_outage,
     old_volumes_that_overtake_the_archive_do_not_spoil_it,
-    old_volumes_that_could_not_compare_promise_no_return,
+    old_volumes_that_cannot_compare_upload_nothing,
     live_clone_with_the_same_ids_is_reported_by_both,
     one_old_volume_and_a_torn_upload_stop_no_upload,
     wrong_password_starts_no_empty_cluster_and_is_not_logged,
     write_that_is_archived_during_the_restore_is_not_lost,
     corrupt_end_and_long_gap_wait_for_a_person,
     forced_cluster_delivers_its_earlier_timeline_first_and_needs_no_mark,
-    emptied_bucket_is_filled_again_and_lost_files_start_no_empty_cluster,
+    emptied_archive_is_filled_again_and_lost_files_start_no_empty_cluster,
     interrupted_prune_leaves_a_sound_archive_and_its_records,
+    restore_needs_no_file_that_is_older_than_its_base,
+    cluster_that_starts_empty_hides_no_data_when_a_joiner_uploads_first,
+    member_that_starts_empty_by_accident_hides_and_prunes_no_earlier_data,
+    restored_and_forced_clusters_replace_their_past_when_a_joiner_uploads_first,
+    write_once_bucket_takes_the_same_records_and_files_again,
+    history_diff_status_and_revert_download_only_what_they_need,
+    clean_stop_during_a_slow_first_listing_archives_the_last_write,
+    founder_logs_that_a_choice_has_lapsed,
+    timelines_are_listed_in_order_of_time_and_the_latest_is_marked,
+    no_uploads_overlap_before_the_record_of_the_timeline,
+    slow_base_snapshot_holds_back_no_segment,
+    verify_accepts_a_timeline_that_has_only_base_snapshots,
+    file_with_the_same_name_and_another_history_is_never_replaced,
+    file_that_is_uploaded_again_replaces_only_a_torn_one,
     recorder_uploads_and_a_missing_rclone_fails_the_start,
 )
 
 
-def run_alone(scenario):
+def run_alone(case):
     prefix = []
-    if scenario is full_store_returns_on_a_volume_of_the_same_size:
+    if case.startswith(full_store_returns_on_a_volume_of_the_same_size.__name__):
         prefix = ["unshare", "--map-root-user", "--mount"]
         if subprocess.run([*prefix, "true"]).returncode:
-            print("skipped, because this user cannot mount a file system:", scenario.__name__)
+            print("skipped, because this user cannot mount a file system:", case)
             return 0
-    return subprocess.run([*prefix, sys.executable, __file__, "--alone", scenario.__name__]).returncode
+    code = subprocess.run([*prefix, sys.executable, __file__, "--alone", case]).returncode
+    if code:
+        print("FAILED:", case, flush=True)
+    return code
 
 
-if sys.argv[1:2] == ["--alone"]:
-    set_up()
-    globals()[sys.argv[2]]()
-    print("ok:", sys.argv[2].replace("_", " "))
-else:
-    selected = [scenario for scenario in SCENARIOS if all(word in scenario.__name__ for word in sys.argv[1:])]
-    # The scenarios mostly wait.
-    with ThreadPoolExecutor(3) as pool:
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("words", nargs="*", help="run only the scenarios whose names contain all of these, such as clone :directory")
+    parser.add_argument("--jobs", type=int, default=5, help="how many scenarios run at once; they mostly wait")
+    parser.add_argument("--alone", help=argparse.SUPPRESS)
+    options = parser.parse_args()
+    if options.alone:
+        name, kind = options.alone.split(":")
+        globals()[name](KINDS[kind]())
+        print(f"ok: {name.replace('_', ' ')} ({kind})")
+        return
+    cases = [f"{scenario.__name__}:{kind.__name__.lower()}" for scenario in SCENARIOS for kind in getattr(scenario, "kinds", [Remote])]
+    selected = [case for case in cases if all(word in case for word in options.words)]
+    with ThreadPoolExecutor(options.jobs) as pool:
         sys.exit(any(list(pool.map(run_alone, selected))) or not selected)
+
+
+main()

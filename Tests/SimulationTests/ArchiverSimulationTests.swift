@@ -50,4 +50,29 @@ struct ArchiverSimulationTests {
         }
         #expect(missing.isEmpty, "\(missing.sorted())")
     }
+
+    @Test func bucketThatFailsAndTearsUploadsHoldsWhatWasAppliedAndCanBeReplayed() {
+        var missing: Set = [
+            "listings failed", "downloads failed", "uploads failed", "uploads unconfirmed", "uploads torn",
+            "restores beside pruning", "archives replayed",
+        ]
+        for seed in UInt64(1)...30 where Soak.isEnabled || seed <= 3 || !missing.isEmpty {
+            var settings = SimulationSettings()
+            settings.safetyPhase = 20_000_000
+            settings.thinkTime = 100_000...1_500_000
+            settings.v3Watchers = 0
+            settings.v2Watchers = 0
+            settings.leaseHolders = 1
+            settings.faultPause = 500_000...4_000_000
+            settings.faults = [.kill, .crash, .crashInWrite, .fullDisk, .clockJump]
+            settings.enableHistory(
+                retention: seed % 2 == 1 ? 24_000_000 : 0, archiveInterval: 4_000_000,
+                storage: seed % 3 == 2 ? .writeOnceBucket : .bucket)
+            if seed % 3 == 0 { settings.history?.archiveRetention = 5_000_000_000 }
+            let outcome = World.run(seed: seed, settings: settings)
+            #expect(outcome.violation == nil, "seed \(seed): \(outcome.violation?.description ?? "")")
+            missing.subtract(outcome.counts.keys)
+        }
+        #expect(missing.isEmpty, "\(missing.sorted())")
+    }
 }

@@ -49,6 +49,7 @@ package struct SimulationSettings: Sendable {
     package var maxForwardsPerIncarnation: UInt64?
     /// Nil turns the history and the archive off. See `enableHistory`.
     package var history: HistorySettings?
+    private(set) var archiveStorage = ArchiveStorage.directory
     /// The time between two faults.
     package var faultPause: ClosedRange<UInt64> = 500_000...20_000_000
     package var faults: [FaultKind] = []
@@ -157,15 +158,19 @@ package struct SimulationSettings: Sendable {
         if core.preVote, core.checkQuorum { lastingFaults = Array(random.shuffled(LastingFault.allCases).prefix(2)) }
         indexReaders = random.pick([0, 1, 1])
         if random.happens(20) { olderReleasePercent = 30 }
+        archiveStorage = random.pick([.directory, .directory, .directory, .bucket, .bucket, .writeOnceBucket])
+        history = history.map(archiveStorage.applied)
     }
 
     /// Makes all members record their history and feed one archive.
-    package mutating func enableHistory(retention: UInt64, archiveInterval: UInt64, maxBytes: Int? = nil) {
+    package mutating func enableHistory(
+        retention: UInt64, archiveInterval: UInt64, maxBytes: Int? = nil, storage: ArchiveStorage = .directory
+    ) {
+        archiveStorage = storage
         var settings = HistorySettings(retention: Int64(retention) * 1000)
-        settings.archiveDirectory = SimulatedArchiver.volume
         settings.archiveInterval = Int64(archiveInterval) * 1000
         settings.maxBytes = maxBytes
-        history = settings
+        history = storage.applied(to: settings)
     }
 }
 

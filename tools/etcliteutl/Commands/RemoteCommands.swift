@@ -29,8 +29,8 @@ struct MarkNewCommand: ParsableCommand {
         // A cluster that has been waiting may already have uploaded a file.
         guard try list().verdict != .noData else {
             throw StorageError.failed(
-                "\(archiveRemote) has accepted the mark, but does not list it; check the path with `rclone lsf`, or use the root "
-                    + "of the bucket")
+                "\(archiveRemote) has accepted the mark, but does not list it; check the path with `rclone lsf`. Some stores "
+                    + "need a slash at its end")
         }
         Output.print("marked \(archiveRemote) as new: a cluster may start empty while it has no data")
     }

@@ -13,6 +13,7 @@ struct ArchiveReading {
 
     var flag: String { "--archive-" + destination }
     var lag: Double { self["lag_seconds"] ?? .infinity }
+    var newestEntryAge: Double { self["newest_entry_age_seconds"] ?? .infinity }
     /// The result of the member's last listing. Release 1.2 reports that only for a remote, and as an obstacle to a return.
     var outlook: RestoreOutlook? {
         let own = member.metrics.samples("etclite_archive_restore_blocked").first { $0["destination"] == destination }
@@ -37,8 +38,8 @@ struct ArchiveReading {
             found.append(
                 Problem(
                     .archiveConflict,
-                    "\(flag) has another timeline, which this cluster does not continue. If it was started empty by "
-                        + "accident, its earlier data is there"))
+                    "\(flag) has another timeline with writes that this cluster lacks, as after an accidental empty start"
+                ))
         } else if outlook == .otherTimeline {
             found.append(
                 Problem(.archiveConflict, "a restore from \(flag) would give another state than this cluster's"))

@@ -26,8 +26,8 @@ extension ClusterHealth {
 
     /// The writes that would be lost with the disks of all members.
     private var loss: String {
-        if let best = bestArchive {
-            return (best.lag > 0 ? "the writes of the last \(best.lag.timeText)" : "nothing")
+        if let (best, seconds) = bestArchive {
+            return (seconds > 0 ? "the writes of the last \(seconds.timeText)" : "nothing")
                 + (best.destination == "dir" ? ", if the volume of \(best.flag) survives" : "")
         }
         if let archive = restorableArchives.max(by: { $0.member.applied < $1.member.applied }) {
@@ -90,7 +90,8 @@ extension ClusterHealth {
         }
         return [
             "verdict": verdict.rawValue, "summary": headline, "canLose": spareVoters, "members": members,
-            "problems": problems, "unseen": unseen, "loss": loss, "lossSeconds": bestArchive?.lag.rounded(.up).whole,
+            "problems": problems, "unseen": unseen, "loss": loss,
+            "lossSeconds": bestArchive?.lossSeconds.rounded(.up).whole,
             "returnsByItself": selfReturn.isExpected,
         ]
     }

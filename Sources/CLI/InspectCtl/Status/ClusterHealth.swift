@@ -188,7 +188,7 @@ struct ClusterHealth {
     }
 
     /// Whether the history reaches back to the first entry, so that the archive needs no base snapshot.
-    var isNew: Bool { readings.contains { $0.metrics.samples("etclite_history_oldest_index").first?.value == 0 } }
+    var isNew: Bool { readings.contains { $0.metrics["etclite_history_oldest_index"] == 0 } }
 
     /// True in the first seconds of a cluster that is to return from its remote archive.
     var awaitsListing: Bool {
@@ -211,11 +211,18 @@ struct ClusterHealth {
         return max(0, reliable - (voters.count / 2 + 1))
     }
 
-    /// The archive that restores the most. A directory comes last, because it may be lost with the disks.
+    /// The archive that restores the most, and the age of the oldest write that it may lack. A directory comes last,
+    /// because it may be lost with the disks.
     ///
     /// A member without a quorum read does not count, because it cannot know which writes its archive lacks.
-    var bestArchive: ArchiveReading? {
+    var bestArchive: (archive: ArchiveReading, lossSeconds: Double)? {
         let usable = restorableArchives.filter { $0.member.fault == nil }.sorted { $0.lag < $1.lag }
-        return usable.first { $0.destination != "dir" } ?? usable.first
+        guard let best = usable.first(where: { $0.destination != "dir" }) ?? usable.first else { return nil }
+        guard best.lag > 0 else { return (best, 0) }
+        // A lag runs from the moment at which its member has applied the write, which is late if it had to catch up. So
+        // the longest counts, but no write is older than the last one that any member has archived.
+        let longestLag = archives.filter { $0.destination == best.destination }.map(\.lag).max() ?? 0
+        let newestAge = usable.filter { $0.destination == best.destination }.map(\.newestEntryAge).min() ?? .infinity
+        return (best, max(best.lag, min(longestLag, newestAge)))
     }
 }

@@ -79,7 +79,7 @@ package enum ArchiverEvent: Sendable {
         case .archiveUnusable(let error): "--archive-dir failed, and files wait in member/history: \(error)"
         case .remoteUnusable(let error): "--archive-remote failed, which stops no write: \(error)"
         case .remoteEmptied(let remote):
-            "\(remote) no longer lists what this member has uploaded; uploading the retained history and a base snapshot "
+            "the archive \(remote) no longer lists what this member has uploaded; uploading the retained history and a base snapshot "
                 + "again. Check that rclone's password has not changed, and that no rule of the bucket removes files"
         case .shippingRecovered(let destination): "\(destination) works again"
         case .droppedUnarchived(let destination, let first):

@@ -128,6 +128,12 @@ struct Delivery: Sendable {
             guard !FileOperations.isAbsent(item.path) else { throw .removed(file: item.path) }
             _ = try openSegment(cancellation)
         }
+        // A clone that is short of space too makes its base snapshots at the same path in the directory.
+        if FileOperations.directoryOf(item.path) == store.path, !item.file.isCompressed,
+            try StateMark(BackupFile.readMetadata(item.path).1).position != item.range.end
+        {
+            throw .removed(file: item.path)
+        }
         try store.add(records, scratch: scratchPath, cancellation)
         if try put(copy, replacing: false, cancellation) { return true }
         // A file in cold storage can be neither compared nor shown to be corrupt. The audit reports it if it is needed.

@@ -106,9 +106,11 @@ struct HistorySafety {
     }
 
     /// Begins to restore the oldest state that pruning must keep; nil if the archive has none.
-    func beginRestore(from path: String, retention: Int64) throws(Violation) -> Restore? {
+    func beginRestore(of timeline: Timeline, from archive: SimulatedArchive, retention: Int64) throws(Violation)
+        -> Restore?
+    {
         try read {
-            let timeline = try ArchivedTimeline(path, source: ArchiveSource(maxSegmentBytes: 0))
+            let timeline = try archive.open(timeline, maxSegmentBytes: 0)
             let outline = try timeline.outline()
             let oldest = max(1, oldestRetained(retention, end: outline.windows.last?.end.index ?? 0))
             guard let window = outline.restorable.first(where: { $0.end.index >= oldest }) else { return nil }
@@ -133,11 +135,17 @@ struct HistorySafety {
     /// Checks the archive after `hosts` have archived everything, and replays it.
     ///
     /// - Parameter hosts: Each with the index of its state database.
-    func checkArchive(_ path: String, hosts: [(history: Host, index: UInt64)], retention: Int64, scratch: String)
+    func checkArchive(
+        _ storage: SimulatedArchive, _ timeline: Timeline, hosts: [(history: Host, index: UInt64)], retention: Int64,
+        scratch: String
+    )
         throws(Violation)
     {
-        let archive = try read { try ArchivedTimeline(path).open() }
-        if let unreadable = archive.unreadable.first { throw Violation("history files", "\(unreadable.error)") }
+        let archive = try read { try storage.open(timeline).open() }
+        // A torn file stays if its member has lost the original. The archive must then be restorable without it.
+        if let unreadable = archive.unreadable.first(where: { !storage.isTorn($0.file) }) {
+            throw Violation("history files", "\(unreadable.error)")
+        }
         for segment in archive.segments { try check(read { try segment.open() }) }
         for base in archive.bases { try check(base.mark.hash, at: base.mark.index, in: base.path) }
         let oldest = oldestRetained(retention, end: archive.windows.last?.end.index ?? 0)

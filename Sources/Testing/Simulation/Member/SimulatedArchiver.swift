@@ -36,9 +36,10 @@ final class SimulatedArchiver {
     init(_ settings: HistorySettings, _ stores: OpenedMember, on loop: SimulatedLoop) {
         self.loop = loop
         writer = HistoryWriter(directory: stores.directory.history, identity: stores.log.identity)
-        let host = ArchiverHost(
+        var host = ArchiverHost(
             start: { [outbox] in outbox.work.append($0) }, runCommand: { _, _, _ in },
             report: { [outbox] in outbox.observer?.observe($0) })
+        loop.world.archive.connect(&host)
         archiver = Archiver(
             stores.directory, settings, writer: writer, logEnd: stores.log.tail.position.index, lock: StateFileLock(),
             host: host)
@@ -132,19 +133,17 @@ final class SimulatedArchiver {
     }
 
     private var archiveRetention: Int64 { world.settings.history?.archiveRetention ?? 0 }
-    private var timelinePath: String {
-        "\(Self.volume)/\(Timeline(cluster: World.cluster, number: writer.progress.timeline))"
-    }
+    private var timeline: Timeline { Timeline(cluster: World.cluster, number: writer.progress.timeline) }
 
     /// Chooses files in one call and removes them in the next, so that writers and other pruners come in between.
     private func pruneByCommand() {
         do throws(StorageError) {
             if let chosen = pruning.take() {
-                try chosen.removeFiles()
+                try chosen.removeFiles(from: ArchiveSource(world.archive.bucket))
                 return world.count("archives pruned by command")
             }
             let retention = world.settings.plantedBug == .eagerPruning ? 0 : archiveRetention
-            let chosen = try ArchivePruning(ArchivedTimeline(timelinePath), retention: retention, now: loop.systemTime)
+            let chosen = try ArchivePruning(world.archive.open(timeline), retention: retention, now: loop.systemTime)
             if !chosen.files.isEmpty { pruning = chosen }
         } catch {
             world.traceEvent("\(loop.id): etcliteutl prune: \(error)")
@@ -152,13 +151,15 @@ final class SimulatedArchiver {
         }
     }
 
-    /// The archive's host may lose power during the work or after it, or be full. A restore spans each removal.
+    /// The archive's host may lose power during the work or after it, or be full, and a bucket's requests may
+    /// fail. A restore spans each removal.
     private func perform(_ kind: ArchiverWork.Kind, _ work: () -> Void) throws(StorageError) {
         let disk = world.disk
         let restore = kind == .prune ? beginRestore() : nil
-        let names = restore == nil ? [] : FileOperations.names(in: timelinePath)
+        let directory = world.archive.directory(of: timeline)
+        let names = restore == nil ? [] : FileOperations.names(in: directory)
         defer {
-            if let restore, FileOperations.names(in: timelinePath) != names {
+            if let restore, FileOperations.names(in: directory) != names {
                 world.count("restores beside pruning")
                 world.checks.check { () throws(Violation) in try world.checks.history.finish(restore) }
             }
@@ -168,7 +169,9 @@ final class SimulatedArchiver {
             disk.crash(Self.volume, afterCalls: loop.random.within(1...2), seed: loop.random.next())
         }
         disk.setFull(Self.volume, hasFaults && loop.random.happens(5))
+        world.archive.bucket?.failurePercent = hasFaults ? 15 : 0
         work()
+        world.archive.bucket?.failurePercent = 0
         disk.setFull(Self.volume, false)
         disk.crash(Self.volume, afterCalls: 0, seed: 0)
         if hasFaults, loop.random.happens(10) { disk.crash(Self.volume, seed: loop.random.next()) }
@@ -178,7 +181,8 @@ final class SimulatedArchiver {
     private func beginRestore() -> HistorySafety.Restore? {
         var restore: HistorySafety.Restore?
         world.checks.check { () throws(Violation) in
-            restore = try world.checks.history.beginRestore(from: timelinePath, retention: archiveRetention)
+            restore = try world.checks.history.beginRestore(
+                of: timeline, from: world.archive, retention: archiveRetention)
         }
         return restore
     }
@@ -241,10 +245,10 @@ extension World {
         else {
             return
         }
-        let path = "\(SimulatedArchiver.volume)/\(Timeline(cluster: World.cluster, number: number))"
         checks.check { () throws(Violation) in
             try checks.history.checkArchive(
-                path, hosts: archived, retention: settings.history?.archiveRetention ?? 0,
+                archive, Timeline(cluster: World.cluster, number: number), hosts: archived,
+                retention: settings.history?.archiveRetention ?? 0,
                 scratch: "/sim/replay/tree.db")
         }
         count("archives replayed")

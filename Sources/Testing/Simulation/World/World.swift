@@ -27,6 +27,7 @@ package final class World {
     var random: SimulatedRandom
     var network: SimulatedNetwork
     let disk: SimulatedDisk
+    let archive: SimulatedArchive
     private(set) var hosts: [SimulatedHost] = []
     /// The IDs of `hosts` in the same order, for fast searching.
     private var ids: [MemberID] = []
@@ -73,9 +74,11 @@ package final class World {
         disk = SimulatedDisk(seed: random.next())
         workload = Workload(settings, random.fork())
         faults = Faults(settings, random.fork())
+        archive = settings.archiveStorage.makeArchive(seed: ~seed)
         self.random = random
         checks.leases = LeaseSafety(fastestClock: UInt64(1000 + max(0, settings.clockSkews.max() ?? 0)))
         checks.ttls = TTLSafety(maxSkew: settings.clockSkews.map(\.magnitude).max() ?? 0)
+        archive.bucket?.observe = { [unowned self] fault, _ in count(fault.rawValue) }
     }
 
     /// Whether the seed produces a run of hours, with quiet periods between its faults.
