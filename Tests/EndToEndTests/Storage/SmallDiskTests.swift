@@ -1,4 +1,5 @@
 import Foundation
+import StorageFiles
 import TestSupport
 import Testing
 
@@ -12,11 +13,19 @@ struct SmallDiskTests {
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 40)
         let server = try Server(disk.path + "/data", flags: ["--v2-max-events", "10"])
         let client = server.client()
-        for number in 0..<600 {
-            if number == 400 { try Files.write([UInt8](repeating: 1, count: 14 << 20), to: disk.path + "/filler") }
-            let response = try client.putWithoutEcho("/key", "\(number)" + value)
-            try #require(response.isSuccess, "write \(number): \(response.text)")
+        var number = 0
+        func write(times: Int) throws {
+            for _ in 0..<times {
+                number += 1
+                let response = try client.putWithoutEcho("/key", "\(number)" + value)
+                try #require(response.isSuccess, "write \(number): \(response.text)")
+            }
         }
+        try write(times: 400)
+        // The member's files grow and shrink between checkpoints, so the filler does not fit at every moment.
+        while FileOperations.freeBytes(disk.path) ?? 0 < 18 << 20, number < 2000 { try write(times: 1) }
+        try Files.write([UInt8](repeating: 1, count: 14 << 20), to: disk.path + "/filler")
+        try write(times: 200)
     }
 
     @Test("A range delete that would not fit on the disk is rejected, and smaller ones make space")

@@ -283,6 +283,9 @@ package final class ArchivedTimeline {
         guard Archive.timeline(of: path) == nil else { return }
         var members = Set<MemberID>()
         for file in files.reversed() where !file.isBase && members.insert(file.member).inserted { _ = try load(file) }
+        for file in runs.compactMap(\.files.first) {
+            _ = try source.tolerating(prefix) { () throws(StorageError) in try load(file) }
+        }
         let found = segments.values.map { ($0.path, $0.header.timeline) } + bases.values.map { ($0.path, $0.timeline) }
         let named = found.filter { $0.1.number != Timeline.unassigned }.sorted { $0.0 < $1.0 }
         guard let first = named.first, let other = named.first(where: { $0.1 != first.1 }) else { return }
