@@ -11,7 +11,9 @@ from pathlib import Path
 
 from harness import CTL, NETWORK, SCRATCH, UTL, Client, Member, Rejected, b64, ports, until, utl
 
-RCLONE = shutil.which("rclone") or sys.exit("error: rclone is not installed")
+# A check that starts others has already put its wrapper on their PATH.
+RCLONE = os.environ.get("REAL_RCLONE") or shutil.which("rclone") or sys.exit("error: rclone is not installed")
+os.environ["REAL_RCLONE"] = RCLONE
 # See rclone.sh.
 BUCKET, CALLS, DOWNLOADS, HOLD, FAULT, UNREADABLE, WRITE_ONCE = (
     Path(SCRATCH, name) for name in ("bucket", "calls", "downloads", "hold", "fault", "unreadable", "write-once")
