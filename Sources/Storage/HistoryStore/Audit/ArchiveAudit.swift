@@ -146,9 +146,9 @@ final class ArchiveAudit {
         survey.overlaps = SegmentOverlap.all(among: readable)
         if site.store.kind == .directory {
             // One member archives for all there, so a clone's files may have another ID than the original's.
-            survey.overlaps += SegmentOverlap.all(among: readable, acrossMembers: true).filter {
-                !$0.isOfOneMember && $0.index > extent.base
-            }
+            // Members that name it by different paths each deliver every entry, so the pairs are limited.
+            let pairs = SegmentOverlap.all(among: readable, acrossMembers: true).filter { !$0.isOfOneMember }
+            survey.overlaps += pairs.suffix(1000)
         }
         survey.base = extent.base
         survey.nameCount = listing.count

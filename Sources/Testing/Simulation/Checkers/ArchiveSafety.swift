@@ -67,9 +67,11 @@ struct ArchiveSafety {
         let contradicted = files.filter { _, other in
             !other.isTorn && other.timeline == timeline && !zip(other.log, log).allSatisfy { $0 == $1 }
         }
-        // No segment of a pruned archive can be compared with a file that ends before it. See "Old volumes" in
+        // A member compares only with segments that overlap its file. See "Old volumes" in
         // docs/architecture/remote-archive.md.
-        let mayContradict = mayContradict || contradicted.values.allSatisfy { file.end <= $0.name.start }
+        let mayContradict =
+            mayContradict || contradicted.values.allSatisfy { file.end <= $0.name.start }
+            || contradicted.values.allSatisfy(\.name.isBase)
         files[path] = File(name: file, timeline: timeline, log: log)
         if !mayContradict, let other = contradicted.keys.min() {
             throw Violation("one history", "\(path) was added, and contradicts \(other)")
