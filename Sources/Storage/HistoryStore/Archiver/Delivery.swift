@@ -197,9 +197,11 @@ struct Delivery: Sendable {
         } catch {
             if case .corrupted(item.path, _, _) = error { throw error }
             if error.isCorruption || store.lacks(file, in: site.directory) { return .unusable }
-            // A file that cannot be read just now may still contradict this one. That of another member may never be
-            // readable, and neither may one in cold storage.
-            guard file.member != site.member || entry.isCold, !cancellation.isCancelled else { throw error }
+            // A file that cannot be read just now may still contradict this one. But one in cold storage may never be
+            // readable, and neither may one in a directory that another member has written as another user.
+            let isOutOfReach =
+                entry.isCold || store.kind == .directory && file.member != site.member && error.writeStall != .diskFull
+            guard isOutOfReach, !cancellation.isCancelled else { throw error }
             return .unusable
         }
     }

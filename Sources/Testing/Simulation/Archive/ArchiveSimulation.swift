@@ -56,13 +56,9 @@ package final class ArchiveSimulation {
     private var now = HistorySettings.second
     private var volumeCount = 0
     private var jobCount = 0
-    /// The files that the running job has put into the archive, has torn, and has failed to download.
+    /// The files that the running job has put into the archive, and has torn.
     private var storedPaths: [String] = []
     private var tornPaths: [String] = []
-    private var unfetchedPaths: [String] = []
-    /// Whether a member has been unable to read a contradicting file of another member. It then goes on without the
-    /// comparison, so the archive may get two histories. See "Old volumes" in docs/architecture/remote-archive.md.
-    private var hasSkippedComparison = false
     /// The log from which each name of a segment was first made.
     private var closedSegments: [HistoryFile: ArraySlice<LogEntry>] = [:]
     private var counts: [String: Int] = [:]
@@ -95,7 +91,6 @@ package final class ArchiveSimulation {
         simulation.archive.bucket?.observe = { [unowned simulation] fault, path in
             simulation.count(fault.rawValue)
             if fault == .tornUpload { simulation.tornPaths.append(path) }
-            if fault == .failedDownload { simulation.unfetchedPaths.append(path) }
         }
         var violation: Violation?
         FileSystem.$simulated.withValue(files) {
@@ -344,14 +339,6 @@ package final class ArchiveSimulation {
         defer {
             storedPaths = []
             tornPaths = []
-            unfetchedPaths = []
-        }
-        // A full directory has no space to decompress any file.
-        for path in isFull ? safety.paths : unfetchedPaths where job.work.kind == .archive {
-            if safety.isForeign(path, to: cluster), safety.writer(of: path) != member.identity.member {
-                note("\(member.volume) cannot read \(path)")
-                hasSkippedComparison = true
-            }
         }
         for path in storedPaths { try checkStored(path, by: job, of: member, cluster) }
         // A network file system can lose the end of a file whose writer dies.
@@ -386,7 +373,7 @@ package final class ArchiveSimulation {
         note("\(member.volume) stores \(path)")
         if safety.isTorn(path) { count("torn files replaced") }
         // A clone may have added its files since the last listing.
-        let mayContradict = clusters.count > 1 || hasSkippedComparison
+        let mayContradict = clusters.count > 1
         try safety.stored(file, at: path, in: timeline, from: cluster.log, mayContradict: mayContradict)
         if archive.bucket != nil { try safety.uploaded(to: timeline, by: job.number) }
     }
