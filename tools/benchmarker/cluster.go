@@ -84,8 +84,10 @@ func (p *process) memory(kind string) float64 {
 type member struct {
 	*process
 	url, httpAddress, directory string
-	flags                       []string
-	connections                 [4]connection
+	// Its entry in --initial-cluster.
+	peer        string
+	flags       []string
+	connections [4]connection
 }
 
 // clientFlags returns the flags with which etclitectl and etcliteutl reach the member.
@@ -123,26 +125,31 @@ func startClusterBehind(relay func(string) string, server string, count int, fla
 		peers = append(peers, fmt.Sprintf("m%d=https://%s", i, relay(addresses[i])))
 	}
 	for i := range peers {
-		name, peerURL, _ := strings.Cut(peers[i], "=")
-		m := &member{url: "https://" + addresses[count+i], httpAddress: addresses[2*count+i], directory: scratch(name)}
-		m.flags = []string{
-			"--name", name, "--data-dir", m.directory, "--initial-cluster", strings.Join(peers, ","),
-			"--listen-peer-urls", "https://" + addresses[i], "--initial-advertise-peer-urls", peerURL, "--quota-backend-bytes", fmt.Sprint(1 << 40),
-			// With its default of 100,000, etcd would keep the whole fill of a store in memory, and replay it at a restart.
-			"--snapshot-count", "10000",
-			"--listen-client-urls", m.url, "--advertise-client-urls", m.url,
-			// On a TLS port that also serves HTTP, etcd would pass gRPC through Go's slower HTTP server.
-			"--listen-client-http-urls", "https://" + m.httpAddress,
-		}
-		for _, prefix := range []string{"--", "--peer-"} {
-			m.flags = append(m.flags, prefix+"client-cert-auth", prefix+"trusted-ca-file", scratch("ca.pem"),
-				prefix+"cert-file", scratch("cert.pem"), prefix+"key-file", scratch("key.pem"))
-		}
-		c = append(c, m)
+		c = append(c, newMember(peers, i, addresses[i], addresses[count+i], addresses[2*count+i]))
 	}
 	syncDisk()
 	c.start(server, flags...)
 	return c
+}
+
+// newMember does not start the member. Each of `peers` has the form NAME=URL, and `index` is its own.
+func newMember(peers []string, index int, peerAddress, clientAddress, httpAddress string) *member {
+	name, peerURL, _ := strings.Cut(peers[index], "=")
+	m := &member{url: "https://" + clientAddress, httpAddress: httpAddress, directory: scratch(name), peer: peers[index]}
+	m.flags = []string{
+		"--name", name, "--data-dir", m.directory, "--initial-cluster", strings.Join(peers, ","),
+		"--listen-peer-urls", "https://" + peerAddress, "--initial-advertise-peer-urls", peerURL, "--quota-backend-bytes", fmt.Sprint(1 << 40),
+		// With its default of 100,000, etcd would keep the whole fill of a store in memory, and replay it at a restart.
+		"--snapshot-count", "10000",
+		"--listen-client-urls", m.url, "--advertise-client-urls", m.url,
+		// On a TLS port that also serves HTTP, etcd would pass gRPC through Go's slower HTTP server.
+		"--listen-client-http-urls", "https://" + m.httpAddress,
+	}
+	for _, prefix := range []string{"--", "--peer-"} {
+		m.flags = append(m.flags, prefix+"client-cert-auth", prefix+"trusted-ca-file", scratch("ca.pem"),
+			prefix+"cert-file", scratch("cert.pem"), prefix+"key-file", scratch("key.pem"))
+	}
+	return m
 }
 
 // start returns once each member serves linearizable reads. The leader is then the first member.

@@ -89,6 +89,12 @@ func groups() []group {
 			{"backup", "Backup", "s"},
 			{"deletion", "Longest put while half the keys are deleted", "ms"},
 		}},
+		{"recovery", "", both, measureRecovery, []row{
+			{"copy", "A plain copy of the backup, with its sync", "s"},
+			{"save", "`snapshot save`", "s"},
+			{"member", "A new member serves", "s"},
+			{"restore", "`snapshot restore`, and the start", "s"},
+		}},
 		{"fleet", fmt.Sprintf("A fleet of %v clients loses the leader", fleetClients), both, measureFleet, []row{
 			{"recovery", "Time until all clients are current", "s"},
 			{"failures", "Failed attempts, including retries", "count"},

@@ -26,7 +26,7 @@ import (
 var (
 	binDirectory     = flag.String("bin", "", "the `directory` of etclite, etclitectl and etcliteutl (default: a new release build)")
 	etcdFile         = flag.String("etcd", "", "the `file` of an etcd 3.5, from 3.5.8 on (default: that of Debian 13)")
-	only             = flag.String("only", "single,cluster,round-trips,slow-disk,kubernetes,everyday,large,fleet,import,history,recorder,archive", "the `groups` to run")
+	only             = flag.String("only", "single,cluster,round-trips,slow-disk,kubernetes,everyday,large,recovery,fleet,import,history,recorder,archive", "the `groups` to run")
 	rounds           = flag.Int("rounds", 3, "the runs of each group against each server")
 	duration         = flag.Duration("duration", 3*time.Second, "the length of a short load; long ones take a multiple")
 	scale            = flag.Float64("scale", 1, "a `factor` for the numbers of keys, changes, watchers and fleet clients")

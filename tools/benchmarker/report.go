@@ -113,7 +113,7 @@ func (s setup) describeDisk() string {
 func (r *results) markdown() string {
 	table, losses := "| Workload | Unit | etclite | etcd | Ratio | CPU µs each, etclite / etcd |\n|---|---|--:|--:|--:|--:|\n", []string{}
 	for _, g := range groups() {
-		if g.name == roundTripsGroup {
+		if separateTables[g.name] != "" {
 			continue
 		}
 		if g.title != "" {
@@ -132,6 +132,41 @@ func (r *results) markdown() string {
 	}
 	return fmt.Sprintf("\n%v\n%s\n\n![The ratios of the table below](images/benchmarks.svg)\n\n%s\n", r.Setup, r.Setup.describeDisk(), table) +
 		section("Where etclite loses", losses) + section("Failed runs", r.Failures)
+}
+
+// The groups that have a table of their own, with the heading of its first column.
+var separateTables = map[string]string{roundTripsGroup: "Median in ms", "recovery": "Seconds"}
+
+// part returns the runs of one of the separate tables, or for an empty name those of the main table.
+func (r *results) part(table string) *results {
+	belongs := func(run string) bool {
+		for name := range separateTables {
+			if strings.HasPrefix(run, name) {
+				return name == table
+			}
+		}
+		return table == ""
+	}
+	part := &results{Setup: r.Setup, Runs: map[string]figures{}}
+	for name, measured := range r.Runs {
+		if belongs(name) {
+			part.Runs[name] = measured
+		}
+	}
+	for _, failure := range r.Failures {
+		if belongs(failure) {
+			part.Failures = append(part.Failures, failure)
+		}
+	}
+	return part
+}
+
+func (r *results) separateTable(name, heading string) string {
+	table := "| " + heading + " | etclite | etcd | Ratio |\n|---|--:|--:|--:|\n"
+	for _, c := range r.compare(findGroup(name)) {
+		table += fmt.Sprintf("| %s | %v | %v | %v |\n", c.title, c.ours, c.theirs, c.ratios)
+	}
+	return fmt.Sprintf("\n%v\n\n%s\n", r.Setup, table) + section(failuresTitle, r.Failures)
 }
 
 func section(title string, items []string) string {
@@ -161,10 +196,12 @@ func fillFrame(frame, tool, text string) string {
 // writeReport leaves a table as it is in the frame if none of its groups has run.
 func writeReport(r *results) {
 	report := readFile(*frameFile)
-	roundTrips, others := r.splitRoundTrips()
-	if !roundTrips.isEmpty() {
-		report = fillFrame(report, "tools/benchmark, "+roundTripsGroup, roundTrips.roundTripsMarkdown())
+	for name, heading := range separateTables {
+		if part := r.part(name); !part.isEmpty() {
+			report = fillFrame(report, "tools/benchmark, "+name, part.separateTable(name, heading))
+		}
 	}
+	others := r.part("")
 	if !others.isEmpty() {
 		report = fillFrame(report, "tools/benchmark", others.markdown())
 		writeFile(*outputDirectory+"/images/benchmarks.svg", others.chart())

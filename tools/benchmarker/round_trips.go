@@ -121,33 +121,6 @@ func medianLatency(request func(client int)) float64 {
 	return all.quantile(0.5)
 }
 
-// splitRoundTrips separates this group's runs from all others. Each part has a table of its own, and so can be measured alone.
-func (r *results) splitRoundTrips() (roundTrips, others *results) {
-	roundTrips = &results{Setup: r.Setup, Runs: map[string]figures{}}
-	others = &results{Setup: r.Setup, Runs: map[string]figures{}}
-	partOf := func(run string) *results {
-		if strings.HasPrefix(run, roundTripsGroup) {
-			return roundTrips
-		}
-		return others
-	}
-	for name, measured := range r.Runs {
-		partOf(name).Runs[name] = measured
-	}
-	for _, failure := range r.Failures {
-		partOf(failure).Failures = append(partOf(failure).Failures, failure)
-	}
-	return roundTrips, others
-}
-
-func (r *results) roundTripsMarkdown() string {
-	table := "| Median in ms | etclite | etcd | Ratio |\n|---|--:|--:|--:|\n"
-	for _, c := range r.compare(findGroup(roundTripsGroup)) {
-		table += fmt.Sprintf("| %s | %v | %v | %v |\n", c.title, c.ours, c.theirs, c.ratios)
-	}
-	return fmt.Sprintf("\n%v\n\n%s\n", r.Setup, table) + section(failuresTitle, r.Failures)
-}
-
 // updateReadme makes a follower's read the last of the gains in the README's table.
 func (r *results) updateReadme(file string) {
 	const title, losses = "| Linearizable read at a follower, with round trips of 20 ms |", "| **You lose:**"
