@@ -93,6 +93,8 @@ let targets: [Target] = [
     // The process itself: its arguments, its terminal and its crashes.
     .target(name: "CArguments", path: "Sources/System/CArguments"),
     .target(name: "CCrashReport", path: "Sources/System/CCrashReport"),
+    // Threads, the allocator and writeback.
+    module("System/Platform", ["CCrashReport"]),
     module("System/ProcessSupport", ["CArguments", "OperatorText"]),
     // Storage.
     .systemLibrary(name: "CSQLite", path: "Sources/Storage/CSQLite", providers: [.apt(["libsqlite3-dev"])]),
@@ -104,13 +106,16 @@ let targets: [Target] = [
         resources: migrations.map { .embedInCode("\($0).sql") }, swiftSettings: settings),
     module(
         "Storage/StorageFiles",
-        ["OperatorText", "CZstd", "SQLite", "Migrations", "Raft", "Members", "Codec", "History"]),
+        ["Platform", "OperatorText", "CZstd", "SQLite", "Migrations", "Raft", "Members", "Codec", "History"]),
     module(
         "Storage/RaftLog",
         ["StorageFiles", "SQLite", "Migrations", "Raft", "MVCC", "Members", "Codec", "History", algorithms]),
     module(
         "Storage/StateStore",
-        ["StorageFiles", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History", algorithms, deque]),
+        [
+            "Platform", "StorageFiles", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History",
+            algorithms, deque,
+        ]),
     module(
         "Storage/StateTransfer",
         ["StorageFiles", "RaftLog", "StateStore", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec"]),
@@ -139,14 +144,15 @@ let targets: [Target] = [
     module(
         "Server/ReplicaRuntime",
         [
-            "OperatorText", "Background", "Primitives", "Replication", "ReplicaCore", "StorageFiles", "RaftLog",
+            "Platform", "OperatorText", "Background", "Primitives", "Replication", "ReplicaCore", "StorageFiles",
+            "RaftLog",
             "StateStore",
             "StateTransfer", "HistoryStore", "Repair", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth",
             "Members",
             "Codec", "History", "Workers", logging, deque,
         ] + nio),
     module("Server/InspectProto", ["Codec", "GoCompat", "History", "MVCC"]),
-    module("Net/Background", ["CCrashReport", "Primitives"] + nio),
+    module("Net/Background", ["Platform", "Primitives"] + nio),
     module("Net/TLS", ["Background", "GoCompat"] + nio + nioTLS + certificates + crypto),
     module(
         "Net/HTTPTransport",
@@ -166,7 +172,7 @@ let targets: [Target] = [
     module("Net/Proxy", ["Primitives", "GoCompat", "HTTPTransport", "TLS", logging] + nio + [nioHTTP]),
     module(
         "Net/PeerTransport",
-        ["Background", "Primitives", "HTTPTransport", "TLS", "Raft", "Members", "Codec", logging, deque]
+        ["Platform", "Background", "Primitives", "HTTPTransport", "TLS", "Raft", "Members", "Codec", logging, deque]
             + nio + nioTLS),
     module(
         "Server/APICommon",
@@ -203,7 +209,8 @@ let targets: [Target] = [
     module(
         "Server/Server",
         [
-            "OperatorText", "Background", "GoCompat", "V3API", "APICommon", "ClientAPI", "GRPCTransport", "Discovery",
+            "Platform", "OperatorText", "Background", "GoCompat", "V3API", "APICommon", "ClientAPI", "GRPCTransport",
+            "Discovery",
             "Proxy",
             "Replication", "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "StorageFiles",
             "RaftLog",
@@ -236,7 +243,8 @@ let targets: [Target] = [
     module(
         "CLI/Ctl",
         [
-            "EtcdClient", "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery", "EtcdFormats",
+            "Platform", "EtcdClient", "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery",
+            "EtcdFormats",
             "EtcdProto", "V2Store", "OperatorText", "History", "Presentation", "ProcessSupport", "StorageFiles",
             protobuf, subprocess,
         ]
@@ -251,7 +259,8 @@ let targets: [Target] = [
     module(
         "CLI/Recorder",
         [
-            "EtcdClient", "APICommon", "ClientAPI", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport", "History",
+            "Platform", "EtcdClient", "APICommon", "ClientAPI", "Codec", "EtcdProto", "GRPCTransport", "HTTPTransport",
+            "History",
             "HistoryStore", "MVCC",
             "Members", "Raft", "RaftLog", "Recovery", "ReplicaCore", "ReplicaRuntime", "StateStore", "StateTransfer",
             "StorageFiles", "TLS", deque, protobuf,
@@ -299,7 +308,8 @@ let targets: [Target] = [
     tests(
         "ReplicaRuntimeTests",
         [
-            "Background", "TestSupport", "ReplicaCore", "ReplicaRuntime", "StorageFiles", "RaftLog", "StateStore",
+            "Platform", "Background", "TestSupport", "ReplicaCore", "ReplicaRuntime", "StorageFiles", "RaftLog",
+            "StateStore",
             "StateTransfer", "Workers", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec",
         ] + nio),
     tests("BackgroundTests", ["Background", "Primitives", .product(name: "NIOEmbedded", package: "swift-nio")] + nio),
@@ -382,7 +392,7 @@ let targets: [Target] = [
         name: "FuzzTargets",
         dependencies: [
             "TestDoubles", "APICommon", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport",
-            "PeerTransport", "EtcdProto", "Recovery", "History", "TLS", "TestCertificates", "CVFS", "EtcdFormats",
+            "PeerTransport", "EtcdProto", "Recovery", "History", "TLS", "TestCertificates", "EtcdFormats",
             "StorageFiles",
             "StateStore", "StateTransfer", "HistoryStore", "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth",
             "Members",

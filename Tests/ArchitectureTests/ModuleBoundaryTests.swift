@@ -7,7 +7,7 @@ private enum Boundaries {
         "Core": [],
         "Formats": ["Core"],
         "System": ["Core", "Formats"],
-        "Storage": ["Core", "Formats"],
+        "Storage": ["Core", "Formats", "System"],
         "Net": ["Core", "Formats", "System"],
         "Server": ["Core", "Formats", "System", "Storage", "Net"],
         "CLI": ["Core", "Formats", "System", "Storage", "Net", "Server"],
@@ -30,7 +30,7 @@ private enum Boundaries {
         // The simulator runs the workers, so their clocks and threads must come from the host.
         if module == "Workers" { return ["Synchronization"] }
         let system: Set<String> = ["Glibc", "Synchronization"]
-        if module == "SQLite" || storage.contains(module) { return system }
+        if ["SQLite", "Platform"].contains(module) || storage.contains(module) { return system }
         return system.union(
             ["Server", "Ctl"].contains(module) ? ["FoundationEssentials", "Dispatch"] : ["FoundationEssentials"])
     }
@@ -83,7 +83,7 @@ struct ModuleBoundaryTests {
         #expect(dependencies["Bcrypt"] == ["CCrypt", "Crypto"])
         #expect(
             dependencies["Background"] == [
-                "CCrashReport", "Primitives", "NIOCore", "NIOPosix", "NIOConcurrencyHelpers",
+                "Platform", "Primitives", "NIOCore", "NIOPosix", "NIOConcurrencyHelpers",
             ])
     }
 

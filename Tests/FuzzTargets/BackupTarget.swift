@@ -1,4 +1,3 @@
-import CVFS
 import Foundation
 import MVCC
 import Raft
@@ -44,13 +43,24 @@ extension FuzzTarget {
             let directory = path + "/salvaged"
             try validBackup.get().write(to: file, editedBy: input)
             // With valid checksums, overwritten bytes reach the parser of pages. Without, their pages count as lost.
-            if input.count.isMultiple(of: 2) { _ = etclite_page_checksum_stamp(file) }
+            if input.count.isMultiple(of: 2) { try repairChecksums(of: file) }
             guard (try? Salvage().run(file, into: directory)) != nil else { return false }
             let findings = try Check.run(directory).findings
             precondition(findings.isEmpty, "the salvaged directory does not pass the check: \(findings)")
             return true
         }
     }
+}
+
+private func repairChecksums(of file: String) throws {
+    let url = URL(fileURLWithPath: file)
+    var pages = try Data(contentsOf: url)
+    pages.withUnsafeMutableBytes { bytes in
+        for page in 0..<bytes.count / 4096 {
+            PageChecksum.set(.init(rebasing: bytes[page * 4096..<(page + 1) * 4096]), number: UInt32(page + 1))
+        }
+    }
+    try pages.write(to: url)
 }
 
 /// Returns the findings of `check` in the restored directory, or nil if `restore` rejects the source.

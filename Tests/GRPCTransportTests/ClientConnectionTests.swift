@@ -108,7 +108,7 @@ struct ClientConnectionTests {
     @Test func laggingConsumerDoesNotMakeTheServerLookDead() throws {
         try send(.settings)
         try sendHead(endsStream: false)
-        for _ in 0..<4 { try send(.data, stream: 1, ByteBuffer(repeating: 0, count: 16384)) }
+        for _ in 0..<64 { try send(.data, stream: 1, ByteBuffer(repeating: 0, count: 16384)) }
         #expect(try pings(within: 60) == 0 && connection.isOpen)
         connection.close(CancellationError())
     }

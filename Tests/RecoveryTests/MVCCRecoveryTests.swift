@@ -207,7 +207,7 @@ struct CheckCostTests {
 
     private func bytesRead(by body: () throws -> Void) throws -> Int {
         func total() throws -> Int {
-            let text = String(decoding: FileOperations.readSmallFile("/proc/thread-self/io") ?? [], as: UTF8.self)
+            let text = String(decoding: FileOperations.readSmallFile("/proc/self/io") ?? [], as: UTF8.self)
             return try #require(text.firstMatch(of: /rchar: (\d+)/).flatMap { Int($0.1) })
         }
         let before = try total()
@@ -215,17 +215,82 @@ struct CheckCostTests {
         return try total() - before
     }
 
-    @Test func restoreChecksOnceAndTheHashReadsEachValuePageOnce() throws {
-        let backup = scratch("backup")
-        _ = try Backup.make(of: makeDirectory(scratch("d"), Self.scattered).path, to: backup)
-        let size = try #require(FileOperations.size(backup))
-        let check = try bytesRead { _ = try BackupFile.verify(backup) }
-        let restore = try bytesRead {
-            _ = try Restore(name: nil, peerURLs: nil, token: "t").run(backup, into: scratch("new"))
+    /// SQLite's check reads each page twice, and ours once. Reading the pages for a copy is the fourth pass.
+    @Test func eachCommandChecksOnceInThreePasses() throws {
+        func measure(keys: Int) throws -> [String: Int] {
+            let directory = try makeDirectory(scratch("d\(keys)"), Array(Self.scattered.prefix(keys))).path
+            let backup = directory + ".db"
+            return [
+                "backup": try bytesRead { _ = try Backup.make(of: directory, to: backup) },
+                "size": try #require(FileOperations.size(backup)),
+                "compact": try bytesRead { _ = try Compaction.run(directory, into: directory + ".compacted") },
+                "restore": try bytesRead {
+                    _ = try Restore(name: nil, peerURLs: nil, token: "t").run(backup, into: directory + ".restored")
+                },
+                "etcdctl's backup": try bytesRead { _ = try Restore.backUp(directory, into: directory + ".new") },
+                "hash": try bytesRead { _ = try StateSummary(StateReader(path: backup, as: .immutable)) },
+            ]
         }
-        #expect(restore < size + 2 * check)
-        let hash = try bytesRead { _ = try StateSummary(StateReader(path: backup, as: .immutable)) }
-        #expect(hash < size * 5 / 4)
+        // The difference leaves out what a store of any size costs.
+        let growth = try measure(keys: 6000).merging(measure(keys: 2000), uniquingKeysWith: -)
+        let passes = growth.mapValues { Double($0) / Double(growth["size", default: 0]) }
+        #expect(passes.filter { $0.value > 4.5 } == [:])
+        #expect(passes["hash", default: 0] < 1.25)
+    }
+
+    /// Compaction has passed the changes 1 to 4. Of those, it has deleted 1, change 3 is superseded by 8, and 2 and 4 are
+    /// live. Change 6 deletes the key of 5, and 9 supersedes 7.
+    private func makeCompactedState() throws -> String {
+        let commands = [
+            put("a", "1"), put("a", "2"), put("b", "1"), put("huge", String(repeating: "h", count: 9000)),
+            put("gone", "x"), delete("gone"), put("c", "1"), put("b", String(repeating: "l", count: 300)),
+            put("c", "2"),
+            .compact(revision: 6),
+        ]
+        let file = try makeDirectory(scratch("d"), commands).stateDatabase
+        let tree = try StateWriter(file, maxV2Events: 1000)
+        while try tree.compactStep(maxChanges: 10) {}
+        try tree.close()
+        return file
+    }
+
+    @Test(arguments: [
+        "UPDATE newest SET change = 7 WHERE change = 9", "UPDATE newest SET lease = 1 WHERE change = 2",
+        "UPDATE revisions SET revision = 2 WHERE change = 2", "UPDATE revisions SET created = 1 WHERE change = 9",
+        "UPDATE revisions SET version = 7 WHERE change = 9", "UPDATE revisions SET key = x'00' WHERE change = 2",
+        "UPDATE revisions SET value = x'33' WHERE change = 9",
+        "UPDATE revisions SET value = zeroblob(300) WHERE change = 8",
+        "UPDATE revisions SET value = zeroblob(9000) WHERE change = 4", "DELETE FROM revisions WHERE change = 2",
+        "UPDATE revisions SET key = x'00' WHERE change = 7", "DELETE FROM revisions WHERE change = 7",
+        "UPDATE revisions SET version = 1 WHERE change = 6", "DELETE FROM deleted",
+        "INSERT INTO deleted VALUES (x'00', 3)", "UPDATE revisions SET previous = 0 WHERE change = 8",
+        "UPDATE revisions SET jump = 3 WHERE change = 3", "UPDATE revisions SET revision = 99 WHERE change = 3",
+        "UPDATE revisions SET revision = 1 WHERE change = 7",
+        "UPDATE newest SET created = -1 WHERE change = 9; UPDATE revisions SET created = -1 WHERE change = 9",
+        "UPDATE deleted SET key = x'61'; UPDATE revisions SET key = x'61' WHERE change IN (5, 6)",
+    ])
+    func fastPassDoubtsWhatTheJoinRejects(sql: String) throws {
+        let file = try makeCompactedState()
+        #expect(try FastPass(StateReader(path: file, as: .reader)) != nil)
+        try Connection.execute(sql, in: file, as: .stateWriter)
+        let reader = try StateReader(path: file, as: .reader)
+        #expect(try reader.findMVCCProblem(reader.state(), after: nil) != nil)
+        #expect(try FastPass(reader) == nil)
+    }
+
+    @Test func joinAcceptsWhatTheFastPassOnlyDoubts() throws {
+        let file = try makeCompactedState()
+        try Connection.execute("UPDATE revisions SET previous = 0 WHERE change = 9", in: file, as: .stateWriter)
+        #expect(try FastPass(StateReader(path: file, as: .reader)) == nil)
+        try StateCheck.run(file)
+    }
+
+    @Test func compactFailsForTablesThatDisagreeAlthoughTheStateHashIsRight() throws {
+        let file = try makeCompactedState()
+        try Connection.execute("DELETE FROM revisions WHERE change = 7", in: file, as: .stateWriter)
+        let error = #expect(throws: StorageError.self) { try Compaction.run(scratch("d"), into: scratch("new")) }
+        #expect(error?.isCorruption == true && error?.description.hasPrefix(file) == true)
+        #expect(!FileOperations.exists(scratch("new")) && !FileOperations.exists(scratch("new.partial")))
     }
 
     @Test(arguments: [

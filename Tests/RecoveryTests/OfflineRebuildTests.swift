@@ -249,8 +249,8 @@ struct OfflineRebuildTests {
         let bytes = [UInt8](try #require(FileManager.default.contents(atPath: scratch("b"))))
         func receive(_ bytes: [UInt8], _ hash: String?) throws -> CopyManifest {
             let incoming = try IncomingBackup(to: scratch("c"))
-            try incoming.append(Array(bytes.prefix(1000)))
-            try incoming.append(Array(bytes.dropFirst(1000)))
+            try Array(bytes.prefix(1000)).withUnsafeBytes(incoming.append)
+            try Array(bytes.dropFirst(1000)).withUnsafeBytes(incoming.append)
             return try incoming.finish(stateHash: hash)
         }
         #expect(throws: StorageError.self) { try receive(Array(bytes.dropLast(4096)), nil) }
@@ -269,7 +269,7 @@ struct OfflineRebuildTests {
         #expect(FileManager.default.createFile(atPath: scratch("c"), contents: Data("the last one".utf8)))
         func receive(_ bytes: [UInt8]) throws -> CopyManifest {
             let incoming = try IncomingBackup(to: scratch("c"), isReplacing: true)
-            try incoming.append(bytes)
+            try bytes.withUnsafeBytes(incoming.append)
             return try incoming.finish()
         }
         #expect(throws: StorageError.self) { try receive(Array(bytes.dropLast(4096))) }
@@ -287,12 +287,12 @@ struct OfflineRebuildTests {
         let bytes = [UInt8](try #require(FileManager.default.contents(atPath: scratch("b"))))
         do {
             let first = try IncomingBackup(to: scratch("c"), isReplacing: isReplacing)
-            try first.append(bytes)
+            try bytes.withUnsafeBytes(first.append)
             let second = try IncomingBackup(to: scratch("c"), isReplacing: isReplacing)
             #expect(try first.finish() == manifest)
-            try second.append(Array(bytes.prefix(1000)))
+            try Array(bytes.prefix(1000)).withUnsafeBytes(second.append)
             #expect(try Backup.inspect(of: scratch("c")) == manifest)
-            try second.append(Array(bytes.dropFirst(1000)))
+            try Array(bytes.dropFirst(1000)).withUnsafeBytes(second.append)
             #expect((try? second.finish()) == (isReplacing ? manifest : nil))
         }
         #expect(try Backup.inspect(of: scratch("c")) == manifest)

@@ -105,4 +105,42 @@ struct SealTests {
         try Connection(path, as: .copier).copy(to: directory.file("copy.db"))
         #expect(try Files.read(directory.file("copy.db"))[18] == 1)
     }
+
+    /// The copy is larger than its cache, so most pages are written before the header that announces the checksums.
+    @Test func everyPageOfALargeCopyHasItsChecksum() throws {
+        try writer.execute("CREATE TABLE large(v); INSERT INTO large VALUES (randomblob(12000000))")
+        let copy = directory.file("a copy?%41.db")
+        try Connection(path, as: .copier).copy(to: copy)
+        let wrong = try Files.read(copy).withUnsafeBytes { bytes in
+            (0..<bytes.count / 4096).filter {
+                !PageChecksum.isValid(.init(rebasing: bytes[$0 * 4096..<($0 + 1) * 4096]), number: UInt32($0 + 1))
+            }
+        }
+        #expect(wrong == [])
+    }
+
+    @Test func twinOpensOnlyOnAMainFileThatHasAllAndCannotChange() throws {
+        try writer.execute("CREATE TABLE counter(n); INSERT INTO counter VALUES (1)")
+        let reader = try Connection(path, as: .reader)
+        func begin() throws { try reader.execute("BEGIN; SELECT 1 FROM counter") }
+        try begin()
+        #expect(reader.openTwin() == nil, "the last commit is only in the WAL")
+        reader.rollBack()
+        try writer.checkpoint(.passive)
+        #expect(reader.openTwin() == nil, "nothing holds back the next checkpoint")
+        try begin()
+        let twin = try #require(reader.openTwin())
+        try writer.execute("UPDATE counter SET n = 2")
+        try writer.checkpoint(.passive)
+        #expect(try twin.integer("SELECT n FROM counter") == 1)
+    }
+
+    @Test func twinDoesNotOpenAFileThatHasTakenThePath() throws {
+        let copies = ["first.db", "second.db"].map(directory.file)
+        for copy in copies { try Connection(path, as: .copier).copy(to: copy) }
+        let first = try Connection(copies[0], as: .immutable)
+        #expect(first.openTwin() != nil)
+        try #require(rename(copies[1], copies[0]) == 0)
+        #expect(first.openTwin() == nil)
+    }
 }

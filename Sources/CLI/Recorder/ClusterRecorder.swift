@@ -7,6 +7,7 @@ import HTTPTransport
 import HistoryStore
 import MVCC
 import NIOCore
+import Platform
 import Recovery
 import ReplicaRuntime
 import StateStore

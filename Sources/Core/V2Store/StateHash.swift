@@ -33,7 +33,9 @@ package struct StateHash: Equatable, Sendable {
     }
 
     /// Returns the fixed-size hash that represents a value in `add(key:)`.
-    package static func sum(of value: [UInt8]) -> UInt64 { NodeMixer.sum(of: value) }
+    package static func sum(of value: [UInt8]) -> UInt64 { NodeMixer.sum(of: value.span.bytes) }
+
+    package static func sum(of value: UnsafeRawBufferPointer) -> UInt64 { NodeMixer.sum(of: value.bytes) }
 
     /// Adds a key of the MVCC store, with its metadata and the `sum(of:)` of its value.
     package mutating func add(
@@ -84,9 +86,9 @@ private struct NodeMixer {
         return StateHash(high: mixer.first, low: mixer.second)
     }
 
-    static func sum(of value: [UInt8]) -> UInt64 {
+    static func sum(of value: RawSpan) -> UInt64 {
         var mixer = NodeMixer()
-        mixer.absorb(UInt64(value.count), 0)
+        mixer.absorb(UInt64(value.byteCount), 0)
         mixer.absorb(value)
         return mixer.first ^ mixer.second
     }
@@ -113,8 +115,9 @@ private struct NodeMixer {
         second = Self.fold(right ^ second ^ 0x1D8E_4E27_C47D_124F, left ^ 0xEB44_ACCA_B455_D165) &+ left
     }
 
-    private mutating func absorb(_ bytes: [UInt8]) {
-        let span = bytes.span.bytes
+    private mutating func absorb(_ bytes: [UInt8]) { absorb(bytes.span.bytes) }
+
+    private mutating func absorb(_ span: RawSpan) {
         // Work on a local copy, which stays in registers.
         var mixer = self
         var offset = 0

@@ -1,4 +1,5 @@
 import NIOCore
+import Platform
 
 /// Threads for work that must not run on an event loop. They start on demand and end when idle, and clients take turns.
 ///

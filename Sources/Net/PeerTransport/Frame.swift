@@ -34,14 +34,18 @@ enum FrameKind: UInt8, Sendable {
 enum Frame {
     static let headerBytes = 8
 
-    /// - Parameter body: The frame body, starting with the kind.
-    static func wrap(_ body: [UInt8]) -> ByteBuffer {
+    /// - Parameters:
+    ///   - body: The frame body, starting with the kind.
+    ///   - rest: Continues the body, so that a large payload need not be copied behind its kind first.
+    static func wrap(_ body: [UInt8], followedBy rest: [UInt8] = []) -> ByteBuffer {
         var checksum = CRC32C()
         checksum.update(body)
-        var frame = ByteBufferAllocator().buffer(capacity: headerBytes + body.count)
-        frame.writeInteger(UInt32(clamping: body.count), endianness: .little)
+        checksum.update(rest)
+        var frame = ByteBufferAllocator().buffer(capacity: headerBytes + body.count + rest.count)
+        frame.writeInteger(UInt32(clamping: body.count + rest.count), endianness: .little)
         frame.writeInteger(checksum.value, endianness: .little)
         frame.writeBytes(body)
+        frame.writeBytes(rest)
         return frame
     }
 

@@ -74,8 +74,6 @@ package struct PeerLimits: Sendable {
     static let maxSnapshotHeaderBytes = 64 << 10
     /// Limit on received snapshot bytes waiting to be written; above it reading stops.
     static let maxUnwrittenBytes = 512 << 10
-    /// A received snapshot is synced after this many bytes, because one large sync would delay all commits on its disk.
-    static let maxUnsyncedBytes = 4 << 20
     /// Larger messages are split into parts of this size, between which other frames fit. The kernel's and the
     /// channel's buffers hold little more, so this size, not that of the message, bounds the delay of a heartbeat on a
     /// slow link.

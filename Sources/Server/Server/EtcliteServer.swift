@@ -1,6 +1,7 @@
 import Background
 import Glibc
 import Logging
+import Platform
 import ReplicaRuntime
 import StorageFiles
 

@@ -1,5 +1,4 @@
 /* Reads and writes the pages of a database file, with a checksum at the end of each. */
-#include <stdlib.h>
 #include <string.h>
 
 #include "internal.h"
@@ -178,44 +177,4 @@ int etclite_page_checksum_needs_seal(sqlite3 *db) {
 
 void etclite_page_checksum_seal(sqlite3 *db) {
     if (etclite_page_checksum_needs_seal(db)) etclite_vfs_file(db, SQLITE_FCNTL_FILE_POINTER)->is_sealed = 1;
-}
-
-/* Writes the checksum of each page of an open file. Returns a SQLite result code. */
-static int stamp(sqlite3_file *real) {
-    unsigned char page[PAGE_BYTES_MAX];
-    vfs_file file = {.is_main_database = 1};
-    sqlite3_int64 size = 0;
-    int result = real->pMethods->xFileSize(real, &size);
-    if (result == SQLITE_OK) result = real->pMethods->xRead(real, page, 100, 0);
-    if (result != SQLITE_OK) return result;
-    learn(&file, page);
-    if (file.page_bytes == 0) return SQLITE_OK;
-    for (sqlite3_int64 offset = 0; offset < size; offset += file.page_bytes) {
-        result = real->pMethods->xRead(real, page, file.page_bytes, offset);
-        if (result != SQLITE_OK) return result;
-        uint64_t sum = checksum(page, file.page_bytes, (uint64_t)(offset / file.page_bytes) + 1), stored;
-        memcpy(&stored, page + file.page_bytes - CHECKSUM_BYTES, CHECKSUM_BYTES);
-        if (stored == sum) continue;
-        result = real->pMethods->xWrite(real, &sum, CHECKSUM_BYTES, offset + file.page_bytes - CHECKSUM_BYTES);
-        if (result != SQLITE_OK) return result;
-    }
-    return SQLITE_OK;
-}
-
-int etclite_page_checksum_stamp(const char *path) {
-    if (etclite_vfs_register() != SQLITE_OK) return -1;
-    /* SQLite expects two more zero bytes after a file name, which end its empty list of URI parameters. */
-    size_t length = strlen(path);
-    char *name = calloc(1, length + 3);
-    sqlite3_file *real = calloc(1, (size_t)etclite_system_vfs->szOsFile);
-    int result = SQLITE_NOMEM;
-    if (name != NULL && real != NULL) {
-        memcpy(name, path, length);
-        result = etclite_system_vfs->xOpen(etclite_system_vfs, name, real, SQLITE_OPEN_READWRITE | SQLITE_OPEN_MAIN_DB, NULL);
-        if (result == SQLITE_OK) result = stamp(real);
-        if (real->pMethods != NULL) real->pMethods->xClose(real);
-    }
-    free(real);
-    free(name);
-    return result == SQLITE_OK ? 0 : -1;
 }

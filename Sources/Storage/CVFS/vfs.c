@@ -149,6 +149,7 @@ static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *base, int 
     file->is_read_only = (flags & SQLITE_OPEN_READONLY) != 0;
     file->is_wal = (flags & SQLITE_OPEN_WAL) != 0;
     if (file->is_wal) file->database = FILE_OF(sqlite3_database_file_object(name));
+    if (file->is_main_database && name != NULL) file->page_bytes = (int)sqlite3_uri_int64(name, ETCLITE_CHECKSUMMED_PAGE_SIZE, 0);
     int is_on_disk = name != NULL && strcmp(lower->zName, "unix") == 0;
     if (is_on_disk && file->is_main_database && (flags & SQLITE_OPEN_CREATE) != 0) create_private(name);
     int result = lower->xOpen(lower, name, file->real, flags, out);

@@ -69,6 +69,8 @@ package struct HistoryReplay {
     /// Checks the recorded changes of the replayed entries.
     package var audit: ChangeAudit?
     package var cancellation = CancellationToken()
+    /// For the check of the base snapshot.
+    package var threads = StateCheck.Threads.two
 
     /// - Parameter progress: Nil logs the progress.
     package init(history: HistoryDirectory?, log: LogContents? = nil, progress: ProgressReport? = nil) {
@@ -163,7 +165,8 @@ package struct HistoryReplay {
         case .base(let base):
             progress?("verifying \(base.path)", 0, nil)
             _ = try base.read { (plain) throws(StorageError) in
-                try BackupFile.unpack(plain, to: path, isTemporary: base.file.isCompressed, cancellation)
+                try BackupFile.unpack(
+                    plain, to: path, isTemporary: base.file.isCompressed, threads: threads, cancellation)
             }
         case .storedState: if let stored { try StateCopy.make(of: stored.directory, to: path) }
         }

@@ -12,7 +12,7 @@ package enum Backup {
     /// - Parameter warn: Called with each reason why the backup may lack acknowledged writes.
     /// - Parameter onIncomplete: Called when it lacks committed writes that the directory has.
     package static func make(
-        of path: String, to file: String, progress: ProgressReport? = nil,
+        of path: String, to file: String, as purpose: BackupFile.Purpose = .kept, progress: ProgressReport? = nil,
         onOmittedTail: (UncommittedTail) -> Void = { _ in },
         warn: (String) -> Void = { _ in }, onIncomplete: () -> Void = {}
     ) throws(StorageError) -> CopyManifest {
@@ -22,8 +22,8 @@ package enum Backup {
         let reader = try source.reader.get()
         let manifest =
             source.freshness.unconfirmedTail == nil
-            ? try BackupFile.make(of: reader, to: file, progress: progress)
-            : try BackupFile.make(ofStateIn: reader.directory, to: file, progress: progress)
+            ? try BackupFile.make(of: reader, to: file, as: purpose, progress: progress)
+            : try BackupFile.make(ofStateIn: reader.directory, to: file, as: purpose, progress: progress)
         if let tail = source.freshness.uncommittedTail(after: manifest.applied.index) { onOmittedTail(tail) }
         source.freshness.notices(after: manifest.applied.index).forEach(warn)
         if source.freshness.omitsCommittedEntries(after: manifest.applied.index) { onIncomplete() }
@@ -76,14 +76,18 @@ package final class IncomingBackup {
         + "keep the previous one, and back up a healthy member if there is one"
 
     private let file: StagedFile
+    private let purpose: BackupFile.Purpose
 
     /// - Parameter isReplacing: Allows `path` to exist. The old file stays until the new one is verified.
-    package init(to path: String, isReplacing: Bool = false) throws(StorageError) {
+    package init(to path: String, isReplacing: Bool = false, as purpose: BackupFile.Purpose = .kept)
+        throws(StorageError)
+    {
+        self.purpose = purpose
         file = try StagedFile(for: path, isReplacing: isReplacing)
         try file.create()
     }
 
-    package func append(_ bytes: [UInt8]) throws(StorageError) {
+    package func append(_ bytes: UnsafeRawBufferPointer) throws(StorageError) {
         do { try file.append(bytes) } catch {
             throw .failed(
                 "\(error); the backup needs about as much space as tree.db, so free some or choose another disk")
@@ -92,9 +96,11 @@ package final class IncomingBackup {
 
     /// Verifies the file and gives it its name.
     ///
-    /// - Parameter stateHash: The state hash that the server announced, if any.
-    package func finish(stateHash: String? = nil) throws(StorageError) -> CopyManifest {
-        try file.endAppending()
-        return try BackupFile.publish(file, stateHash: stateHash)
+    /// - Parameters:
+    ///   - trailerBytes: The number of appended bytes, at the end, that do not belong to the backup.
+    ///   - stateHash: The state hash that the server announced, if any.
+    package func finish(dropping trailerBytes: Int = 0, stateHash: String? = nil) throws(StorageError) -> CopyManifest {
+        try file.endAppending(dropping: trailerBytes)
+        return try BackupFile.publish(file, as: purpose, stateHash: stateHash)
     }
 }

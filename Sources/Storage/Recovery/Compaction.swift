@@ -28,7 +28,7 @@ package enum Compaction {
     /// Applies the log up to the commit index and compacts it there.
     ///
     /// Later entries, the term and the vote are copied unchanged, because only the cluster can decide whether those
-    /// entries commit. The state hash is computed in both the source and the copy.
+    /// entries commit. The copy must pass `StateCheck`, and have the state that the log gives in the source.
     package static func run(
         _ path: String, into new: String, progress: ProgressReport? = nil
     ) throws(StorageError) -> Report {
@@ -41,19 +41,18 @@ package enum Compaction {
         let built = try DirectoryBuilder(new, from: directory).build(
             { (target: DataDirectory) throws(StorageError) in
                 try source.log.requireConfirmed(upTo: source.committed, in: directory)
-                let before = try StateSummary(source.stateReader) {
-                    progress?("reading the state database", UInt64($0), nil)
-                }
-                try before.require(source.stateReader.state(), file: directory.stateDatabase)
                 let expected = try source.currentState(progress).state
                 progress?("copying the state database", 0, nil)
-                if source.hasStateDatabase {
-                    try StateCopy.make(of: directory, to: target.stateDatabase)
-                    try StateCopy.removeLeftovers(from: target.stateDatabase)
+                if source.hasStateDatabase { try StateCopy.make(of: directory, to: target.stateDatabase) }
+                let state = try BackupFile.reportingErrors(directory.stateDatabase, inPlaceOf: target.stateDatabase) {
+                    () throws(StorageError) in
+                    let state = try StateCopy.catchUp(
+                        target.stateDatabase, with: source.log, upTo: source.committed, maxV2Events: source.maxV2Events,
+                        progress: progress)
+                    progress?("verifying the state database", 0, nil)
+                    try StateCopy.checkAndRemoveLeftovers(target.stateDatabase)
+                    return state
                 }
-                let state = try StateCopy.catchUp(
-                    target.stateDatabase, with: source.log, upTo: source.committed, maxV2Events: source.maxV2Events,
-                    progress: progress)
                 Failpoint.hit("compact.tree-made")
                 try ReadOnlyOpen.requireStopped(directory)
                 guard state == expected else {

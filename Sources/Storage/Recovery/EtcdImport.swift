@@ -100,7 +100,7 @@ struct EtcdImport {
         let endHash: UInt64
     }
 
-    func write(to file: String) throws(StorageError) -> Outcome {
+    func write(to file: String, as purpose: BackupFile.Purpose = .kept) throws(StorageError) -> Outcome {
         let identity = Identity(member: MemberID(log?.node ?? 0), cluster: ClusterID(log?.cluster ?? 0), origin: "etcd")
         var systemKeys = V2SystemKeys()
         var applied = LogPosition(
@@ -109,7 +109,7 @@ struct EtcdImport {
         var notices = [String]()
         var endHash = UInt64(0)
         var replay = try database.map { database throws(StorageError) in try EtcdLogReplay(database, log: log) }
-        _ = try BackupFile.make(to: file, identity: identity) { (new: StateImport) throws(StorageError) in
+        _ = try BackupFile.make(to: file, identity: identity, as: purpose) { (new: StateImport) throws(StorageError) in
             let keys = TreePath("/1")
             for (path, node) in snapshot?.store?.nodes ?? [] {
                 if path.isBelow(keys) {

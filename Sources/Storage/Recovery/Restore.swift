@@ -62,13 +62,22 @@ package struct Restore: Sendable {
     }
 
     /// For a caller that has claimed the new directory already. The source may be in the builder's scratch directory.
-    package func run(_ source: String, with builder: DirectoryBuilder) throws(StorageError) -> Report {
+    ///
+    /// - Parameter isIntermediate: Whether the caller has made the source as a `BackupFile.Purpose.intermediate`. It
+    ///   is then moved, and not copied.
+    package func run(_ source: String, with builder: DirectoryBuilder, isIntermediate: Bool = false)
+        throws(StorageError) -> Report
+    {
+        func create() throws(StorageError) -> Report {
+            try isIntermediate
+                ? restore(source, with: builder, isIntermediate: true) : build(from: source, with: builder)
+        }
         let directory = DataDirectory(path: builder.path)
-        guard let walDirectory else { return try build(from: source, with: builder) }
+        guard let walDirectory else { return try create() }
         try directory.requireUsable(walDirectory: walDirectory)
         try WALDirectory(path: walDirectory).requireVacant(for: directory)
         // After a crash between the two steps the directory is complete, and the server moves the log when it starts.
-        let report = try build(from: source, with: builder)
+        let report = try create()
         do { try directory.moveLog(to: walDirectory) } catch {
             guard case .diskFull(let text) = error else { throw error }
             throw .diskFull(
@@ -81,11 +90,13 @@ package struct Restore: Sendable {
         let backup = builder.scratch + "/imported.db"
         if ReleaseCandidateBackup.isOne(source) {
             try ReleaseCandidateBackup.convert(source, to: backup)
-            return try restore(backup, with: builder)
+            return try BackupFile.reportingErrors(source, inPlaceOf: backup) { () throws(StorageError) in
+                try restore(backup, with: builder)
+            }
         }
         guard EtcdImport.isEtcdData(source) else { return try restore(source, with: builder) }
         // The import is not kept, so that its memory is free before the restore begins.
-        let outcome = try EtcdImport(source, skipsDigest: skipsDigest).write(to: backup)
+        let outcome = try EtcdImport(source, skipsDigest: skipsDigest).write(to: backup, as: .intermediate)
         let alarms = outcome.corruptMembers.map { "etcd has a CORRUPT alarm for member \(MemberID($0))" }
         // A snapshot does not record which member it is from.
         guard
@@ -109,7 +120,7 @@ package struct Restore: Sendable {
         member.isMembershipExplicit = isMembershipExplicit || outcome.memberCount == 1
         member.name = name ?? outcome.name
         member.peerURLs = peerURLs ?? (outcome.peerURLs.isEmpty ? nil : outcome.peerURLs)
-        var report = try member.restore(backup, with: builder)
+        var report = try member.restore(backup, with: builder, isIntermediate: true)
         report.notices += outcome.notices + alarms.map { $0 + "; check the restored keys" }
         if outcome.memberCount > 1, !otherMembers.isEmpty {
             report.notices.append("restore the other members from a copy of this same directory, not from their own")
@@ -117,10 +128,12 @@ package struct Restore: Sendable {
         return report
     }
 
-    private func restore(_ file: String, with builder: DirectoryBuilder) throws(StorageError) -> Report {
+    private func restore(_ file: String, with builder: DirectoryBuilder, isIntermediate: Bool = false)
+        throws(StorageError) -> Report
+    {
         try builder.build(
             { (directory: DataDirectory) throws(StorageError) -> Report in
-                let source = try Self.unpack(file, to: directory.stateDatabase)
+                let source = try Self.unpack(file, to: directory.stateDatabase, isIntermediate: isIntermediate)
                 Failpoint.hit("restore.copied")
                 let options = try self.options(for: Origin(source))
                 let notices =
@@ -134,14 +147,16 @@ package struct Restore: Sendable {
     }
 
     /// Only the copy is verified: it has every defect of the original, and it is the file that the member will use.
-    private static func unpack(_ file: String, to path: String) throws(StorageError) -> CopyManifest {
+    private static func unpack(_ file: String, to path: String, isIntermediate: Bool) throws(StorageError)
+        -> CopyManifest
+    {
         do throws(StorageError) {
             // A file that is no backup at all is rejected before it is copied.
             try ReadOnlyOpen.validateBackupFile(file)
             _ = try BackupFile.readMetadata(file)
-            return try BackupFile.unpack(file, to: path)
+            return try BackupFile.unpack(file, to: path, isTemporary: isIntermediate, willBeSynced: true)
         } catch {
-            guard case .corrupted(let file, let location, let reason) = error else { throw error }
+            guard !isIntermediate, case .corrupted(let file, let location, let reason) = error else { throw error }
             throw .corrupted(
                 file: file, location: location,
                 reason: "\(reason). If you have no other backup, etcliteutl salvage saves its keys")
@@ -240,9 +255,10 @@ package struct Restore: Sendable {
         let builder = try DirectoryBuilder(path)
         let file = builder.scratch + "/backup.db"
         var notices: [String] = []
-        _ = try Backup.make(of: directory, to: file, progress: progress, warn: { notices.append($0) })
+        _ = try Backup.make(
+            of: directory, to: file, as: .intermediate, progress: progress, warn: { notices.append($0) })
         progress?("creating \(path)", 0, nil)
-        var report = try asNewMember(walDirectory).run(file, with: builder)
+        var report = try asNewMember(walDirectory).run(file, with: builder, isIntermediate: true)
         report.notices += notices
         return report
     }
@@ -254,10 +270,10 @@ package struct Restore: Sendable {
     ) async throws -> Report {
         let builder = try DirectoryBuilder(path)
         let file = builder.scratch + "/backup.db"
-        let incoming = try IncomingBackup(to: file)
+        let incoming = try IncomingBackup(to: file, as: .intermediate)
         let hash = try await receive(incoming)
         _ = try incoming.finish(stateHash: hash)
-        return try asNewMember(walDirectory).run(file, with: builder)
+        return try asNewMember(walDirectory).run(file, with: builder, isIntermediate: true)
     }
 
     /// Matches the result of `etcdctl backup`: new random IDs, no name, and the default peer URL.

@@ -35,16 +35,18 @@ package struct Salvage: Sendable {
         let source = try Source(path, progress: progress)
         let work = builder.scratch
         let backup = work + "/backup.db"
-        var salvaged: StateSalvage.Report
-        do throws(StorageError) {
-            salvaged = try source.read(scratch: work + "/rows.db", progress: progress)
-                .write(to: backup, mayDropAuth: mayDropAuth, upTo: source.confirmed)
-            try FileOperations.remove(work + "/rows.db")
-        } catch {
-            guard source.canReplay, error.writeStall != .diskFull else { throw error }
-            throw .rejected(
-                "\(error). Better, rebuild the member without a loss: etcliteutl replay \(path) --into \(new)")
+        func suggestingReplay<Value>(_ body: () throws(StorageError) -> Value) throws(StorageError) -> Value {
+            do { return try body() } catch {
+                guard source.canReplay, error.writeStall != .diskFull else { throw error }
+                throw .rejected(
+                    "\(error). Better, rebuild the member without a loss: etcliteutl replay \(path) --into \(new)")
+            }
         }
+        var salvaged = try suggestingReplay { () throws(StorageError) in
+            try source.read(scratch: work + "/rows.db", progress: progress)
+                .write(to: backup, mayDropAuth: mayDropAuth, upTo: source.confirmed)
+        }
+        try FileOperations.remove(work + "/rows.db")
         salvaged.losses.problems += source.problems
         progress?("creating \(new)", 0, nil)
         let name = name ?? salvaged.member.flatMap { $0.name.isEmpty ? nil : $0.name } ?? "default"
@@ -52,7 +54,9 @@ package struct Salvage: Sendable {
             name: name, peerURLs: peerURLs ?? salvaged.member?.peerURLs, token: Restore.randomToken(),
             indexBump: indexBump)
         restore.marksCompacted = true
-        let restored = try restore.run(backup, with: builder)
+        let restored = try suggestingReplay { () throws(StorageError) in
+            try restore.run(backup, with: builder, isIntermediate: true)
+        }
         var notices = source.notices
         if source.file != path {
             notices += Freshness.notices(forMember: restored.backup.member, of: restored.backup.configuration)

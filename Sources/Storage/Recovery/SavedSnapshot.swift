@@ -44,7 +44,7 @@ package struct SavedSnapshot {
         let scratch = try ScratchDirectory(prefix: scratchParent.map { $0 + "/etclite" })
         self.path = scratch.path + "/backup.db"
         self.scratch = scratch
-        _ = try Backup.make(of: directory.path, to: self.path, warn: { notices.append($0) })
+        _ = try Backup.make(of: directory.path, to: self.path, as: .intermediate, warn: { notices.append($0) })
     }
 
     /// Warnings for the operator.

@@ -266,7 +266,7 @@ package final class Connection {
     }
 
     /// Percent-encodes a path for a `file:` URI (sqlite.org/uri.html).
-    private static func escape(_ path: String) -> String {
+    static func escape(_ path: String) -> String {
         let hex = Array("0123456789abcdef")
         // Add an empty authority, because two leading slashes in the path would be parsed as one.
         var escaped = path.hasPrefix("/") ? "//" : ""

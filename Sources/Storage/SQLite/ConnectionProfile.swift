@@ -89,7 +89,8 @@ package enum ConnectionProfile: Sendable {
         case .reader: return common + ["PRAGMA query_only=ON", "PRAGMA cache_size=-\(CacheScale.scale(5000))"]
         // Each commit of the writer empties the cache, so it serves little more than the upper levels of the B-trees.
         case .pooledReader: return common + ["PRAGMA query_only=ON", "PRAGMA cache_size=-\(CacheScale.scale(2000))"]
-        case .copier: return common
+        // The copy inherits SECURE_DELETE. Without it, a page that it frees may never be written, and lack its checksum.
+        case .copier: return common + ["PRAGMA secure_delete=ON"]
         case .immutable: return common + ["PRAGMA query_only=ON"]
         case .scratch:
             return common + [

@@ -48,7 +48,7 @@ extension Connection {
         -> (problems: [String], pagesAddUp: Bool)
     {
         // Any other connection may read pages from a WAL, or see several transactions.
-        guard profile == .immutable, hasPageChecksums else { return (try check(), false) }
+        guard seesFixedMainFile, hasPageChecksums else { return (try check(), false) }
         let layout = PageLayout(pageBytes: try pageBytes())
         let hasPointerMap = try integer("PRAGMA auto_vacuum") != 0
         // A cached page would not be read. Only page 1 can stay in the cache.

@@ -98,13 +98,16 @@ extension Connection {
     /// Reads the main file, whatever the WAL holds, or the database that the `overlay` profile shows. Checksums are not
     /// verified.
     package func readMainFile(at offset: Int, count: Int) throws(StorageError) -> [UInt8] {
-        var bytes = [UInt8](repeating: 0, count: count)
-        let result =
-            if let file = etclite_vfs_stored_file(handle) {
-                etclite_vfs_read_stored(file, &bytes, Int32(count), Int64(offset))
-            } else {
-                etclite_overlay_read(handle, &bytes, Int32(count), Int64(offset))
-            }
+        var result = SQLITE_OK
+        let bytes = [UInt8](unsafeUninitializedCapacity: count) { buffer, initialized in
+            result =
+                if let file = etclite_vfs_stored_file(handle) {
+                    etclite_vfs_read_stored(file, buffer.baseAddress, Int32(count), Int64(offset))
+                } else {
+                    etclite_overlay_read(handle, buffer.baseAddress, Int32(count), Int64(offset))
+                }
+            initialized = result == SQLITE_OK ? count : 0
+        }
         guard result == 0 else {
             throw StorageError(extendedCode: result, message: "cannot read", file: path, systemError: errno)
         }

@@ -1,6 +1,5 @@
 import CSQLite
 import CVFS
-import Glibc
 
 /// The checksums at the end of each page of the state database, and the seal that protects them; see `vfs.h`.
 extension Connection {
@@ -22,17 +21,15 @@ extension Connection {
     package func copy(to path: String) throws(StorageError) {
         // Opens the source's WAL index, which is all that the copy may write on the source's disk.
         _ = try pageCount()
+        let parameter = hasPageChecksums ? "?\(ETCLITE_CHECKSUMMED_PAGE_SIZE)=\(try pageBytes())" : ""
+        let uri = "file:" + Connection.escape(path) + parameter
         // SQLite does not say which file an error is about.
-        do { try prepare("VACUUM INTO ?").run([.string(path)]) } catch .diskFull {
+        do { try prepare("VACUUM INTO ?").run([.string(uri)]) } catch .diskFull {
             throw .diskFull("cannot write \(path)")
         } catch .sqlite(let result) where result.isFailedWrite {
             throw StorageError(
                 extendedCode: result.extendedCode, message: result.message, file: path, systemError: result.systemError)
         } catch { throw error }
-        guard etclite_page_checksum_stamp(path) == 0 else {
-            throw StorageError(
-                extendedCode: SQLITE_IOERR, message: "cannot write the page checksums", file: path, systemError: errno)
-        }
     }
 }
 
@@ -41,12 +38,11 @@ package enum PageChecksum {
     /// The size of the checksum at the end of a page.
     package static let bytes = 8
 
-    package static func set(_ page: inout [UInt8], number: UInt32) {
-        let size = Int32(page.count)
-        etclite_page_checksum_set(&page, size, number)
+    package static func set(_ page: UnsafeMutableRawBufferPointer, number: UInt32) {
+        etclite_page_checksum_set(page.baseAddress, Int32(page.count), number)
     }
 
-    package static func isValid(_ page: [UInt8], number: UInt32) -> Bool {
-        etclite_page_checksum_is_valid(page, Int32(clamping: page.count), number) != 0
+    package static func isValid(_ page: UnsafeRawBufferPointer, number: UInt32) -> Bool {
+        etclite_page_checksum_is_valid(page.baseAddress, Int32(clamping: page.count), number) != 0
     }
 }

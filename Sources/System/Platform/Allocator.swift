@@ -1,6 +1,5 @@
-import Codec
 import Glibc
-import NIOConcurrencyHelpers
+import Synchronization
 
 /// Tuning of glibc's allocator. The functions are looked up with `dlsym`, because Swift does not import them and other
 /// C libraries lack them.
@@ -15,14 +14,15 @@ package enum Allocator {
         _ = mallopt?(trimThreshold, usualSpareBytes)
     }
 
-    /// Lets each arena keep 8 MiB free at its end for a second, so that the next page of a list causes no page faults.
+    /// Lets each arena keep 8 MiB free at its end for a second, so that the next page of a list, or the next chunk of
+    /// a transfer, reuses the memory of the last one and causes no page faults.
     ///
     /// Otherwise it keeps little. `malloc_trim` does not return that part, and there are eight arenas for each core,
     /// which short-lived threads would fill one by one.
     package static func keepSparePages() {
-        sparePagesDeadline.withLockedValue { deadline in
+        sparePagesDeadline.withLock { deadline in
             if deadline == nil { _ = mallopt?(trimThreshold, 8 << 20) }
-            deadline = WallClock.monotonic + 1_000_000_000
+            deadline = .now + .seconds(1)
         }
     }
 
@@ -31,28 +31,28 @@ package enum Allocator {
     ///
     /// Short-lived threads take the arenas in turn, so over hours each grows to the size of the largest job. Later
     /// allocations spread over those free pages, and a member that is never idle would keep them all.
-    static func maintain() {
-        let now = WallClock.monotonic
-        sparePagesDeadline.withLockedValue { deadline in
+    package static func maintain() {
+        let now = ContinuousClock.now
+        sparePagesDeadline.withLock { deadline in
             guard let due = deadline, now > due else { return }
             // Each arena shrinks when it next frees a large block.
             _ = mallopt?(trimThreshold, usualSpareBytes)
             deadline = nil
         }
-        if now > nextTrim.withLockedValue({ $0 }) { returnFreePages() }
+        if now > nextTrim.withLock({ $0 }) { returnFreePages() }
     }
 
     /// Returns the free pages between allocated blocks; by itself glibc trims only the end of each arena. This blocks
     /// other allocations: usually for a millisecond, but for tens of them if a large heap has thousands of holes.
-    static func returnFreePages() {
-        let start = WallClock.monotonic
+    package static func returnFreePages() {
+        let start = ContinuousClock.now
         _ = trim?(0)
         // `maintain` repeats it after five seconds, and spends at most a thousandth of the time on it.
-        nextTrim.withLockedValue { $0 = start + max(5_000_000_000, 1000 * (WallClock.monotonic - start)) }
+        nextTrim.withLock { $0 = start + max(.seconds(5), (.now - start) * 1000) }
     }
 
-    private static let sparePagesDeadline = NIOLockedValueBox<MonotonicTime?>(nil)
-    private static let nextTrim = NIOLockedValueBox<MonotonicTime>(.zero)
+    private static let sparePagesDeadline = Mutex<ContinuousClock.Instant?>(nil)
+    private static let nextTrim = Mutex(ContinuousClock.now)
     private static let usualSpareBytes: CInt = 256 << 10
 
     // int mallopt(int param, int value), with M_TRIM_THRESHOLD and M_MMAP_THRESHOLD (man 3 mallopt).

@@ -23,14 +23,18 @@ package final class WorkerThread: Sendable {
         self.handle = handle
     }
 
+    /// Starts a thread that the process can do without; nil if the system allows no further one.
+    package init?(optionalNamed name: String, _ run: @escaping @Sendable () -> Void) {
+        #if FAILPOINTS
+            if getenv("ETCLITE_NO_POOL_THREADS") != nil { return nil }
+        #endif
+        guard let handle = Self.start(name: name, run) else { return nil }
+        self.handle = handle
+    }
+
     /// Returns false if the system allows no further thread.
     package static func startDetached(name: String, _ run: @escaping @Sendable () -> Void) -> Bool {
-        #if FAILPOINTS
-            if getenv("ETCLITE_NO_POOL_THREADS") != nil { return false }
-        #endif
-        guard let handle = start(name: name, run) else { return false }
-        pthread_detach(handle)
-        return true
+        WorkerThread(optionalNamed: name, run)?.detach() != nil
     }
 
     private static func start(name: String, _ run: @escaping @Sendable () -> Void) -> pthread_t? {

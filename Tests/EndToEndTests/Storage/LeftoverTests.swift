@@ -16,7 +16,7 @@ struct LeftoverTests {
         // The header has the first page and the length of the freelist at offset 32.
         var header = Array(try Files.read(tree).prefix(4096))
         header.replaceSubrange(32..<40, with: [UInt8](repeating: 0, count: 8))
-        PageChecksum.set(&header, number: 1)
+        header.withUnsafeMutableBytes { PageChecksum.set($0, number: 1) }
         try Files.overwrite(tree, at: 0, header)
         try server.restart()
         try #require(try eventually { try server.client().metric("etclite_scrub_leftovers") == 1 }, "\(server.log)")

@@ -3,6 +3,7 @@ import Background
 import Glibc
 import MVCC
 import NIOPosix
+import Platform
 import ReplicaCore
 import StateStore
 import StateTransfer

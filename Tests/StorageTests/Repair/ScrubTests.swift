@@ -98,7 +98,7 @@ struct ScrubTests {
         let state = try? StateCheck.run(store.path, tolerating: leftovers)
         #expect((state != nil) == isHarmless)
         guard isHarmless else { return }
-        try StateCopy.removeLeftovers(from: store.path)
+        try StateCopy.checkAndRemoveLeftovers(store.path)
         #expect(try StateCheck.run(store.path) == state && !leftovers.isEmpty)
     }
 

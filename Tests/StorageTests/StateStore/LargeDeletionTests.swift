@@ -110,6 +110,7 @@ private final class Twins {
     func compareFiles(withPointers: Bool) throws {
         try both { try $0.close() }
         let files = try [large, ordinary].map { fixture in
+            #expect(try FastPass(StateReader(path: fixture.path, as: .reader)) != nil, "the check needs the join")
             let pointers = withPointers ? ["previous"] : []
             let columns =
                 ["change", "revision", "key", "created", "version", "lease", "time", "client", "value"] + pointers

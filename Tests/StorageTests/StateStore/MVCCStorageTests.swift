@@ -160,6 +160,7 @@ struct MVCCStorageTests {
             case 11: try store.compareHistory(&random, commands)
             case 12:
                 try StateCheck.run(store.path)
+                #expect(try FastPass(StateReader(path: store.path, as: .reader)) != nil, "it needs the join")
             default:
                 let command = commands.next(&random, current: store.model.current, compacted: store.model.compacted)
                 try store.apply(command, wantsPrevious: random.chance(50))

@@ -118,7 +118,7 @@ struct ConnectionOptions: ParsableArguments {
             let expected = head.headers["Content-Length"].flatMap { UInt64($0) }
             var received: UInt64 = 0
             for try await chunk in body {
-                try incoming.append(chunk)
+                try chunk.withUnsafeBytes(incoming.append)
                 received += UInt64(chunk.count)
                 progress("bytes received", received, expected)
             }

@@ -33,8 +33,9 @@ package final class GRPCClientCall {
         body.ending = halfCloses ? .data : nil
     }
 
-    /// False while the consumer lags, which applies backpressure to the server.
-    var wantsInput: Bool { reader != nil || received.readableBytes < 64 << 10 }
+    /// False while the consumer lags, which applies backpressure to the server. The limit holds a few chunks of a
+    /// snapshot, so that the next ones arrive while one is written.
+    var wantsInput: Bool { reader != nil || received.readableBytes < 1 << 20 }
 
     /// Returns the response messages that have arrived, at least one, or nil after the status OK.
     package func nextMessages(on loop: any EventLoop) -> EventLoopFuture<[[UInt8]]?> {

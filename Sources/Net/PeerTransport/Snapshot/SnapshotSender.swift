@@ -148,7 +148,7 @@ final class SnapshotSender: DialedConnectionOwner {
             var end = start
             end.offset += UInt64(count)
             end.checksum.update(bytes)
-            return (Frame.wrap([FrameKind.snapshotChunk.rawValue] + bytes), end)
+            return (Frame.wrap([FrameKind.snapshotChunk.rawValue], followedBy: bytes), end)
         } completion: { [self] result in
             isReading = false
             // The transfer may have resumed elsewhere meanwhile.

@@ -1,5 +1,6 @@
 import Codec
 import Glibc
+import Platform
 
 /// A failed file operation, described by operation, path and cause.
 struct TransferFileError: Error, CustomStringConvertible {
@@ -21,7 +22,7 @@ final class IncomingFile: @unchecked Sendable {
     private let completePath: String
     private var descriptor: Int32 = -1
     private var bytes: UInt64 = 0
-    private var unsyncedBytes = 0
+    private var writeback = Writeback()
     private var checksum = CRC32C()
     /// Whether this object created the file at `partialPath` and it still exists.
     private var isCreated = false
@@ -53,10 +54,10 @@ final class IncomingFile: @unchecked Sendable {
                 rest = UnsafeRawBufferPointer(rebasing: rest[result...])
             }
         }
-        unsyncedBytes += frame.count
-        guard unsyncedBytes >= PeerLimits.maxUnsyncedBytes else { return }
-        unsyncedBytes = 0
-        guard fdatasync(descriptor) == 0 else { throw TransferFileError("sync", partialPath, errno) }
+        guard writeback.didWrite(frame.count, to: descriptor) else {
+            throw TransferFileError("write", partialPath, errno)
+        }
+        Allocator.keepSparePages()
     }
 
     /// Verifies size and checksum, fsyncs the file and renames it. Returns the final path.

@@ -1,6 +1,7 @@
 import Background
 import Codec
 import NIOCore
+import Platform
 import Raft
 import Repair
 import ReplicaCore
@@ -162,6 +163,7 @@ final class DirectoryFiles: ReplicaFiles {
         return CopySource(
             size: source.size,
             read: { offset, count in
+                Allocator.keepSparePages()
                 do {
                     let bytes = try source.read(offset, count)
                     if offset + UInt64(count) == source.size { loop.execute { bound.value.onLastRead() } }

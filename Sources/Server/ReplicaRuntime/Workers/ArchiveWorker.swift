@@ -4,6 +4,7 @@ import Glibc
 import History
 import HistoryStore
 import OperatorText
+import Platform
 import Raft
 import ReplicaCore
 import StateStore

@@ -1,5 +1,6 @@
 import Background
 import HistoryStore
+import Platform
 import ReplicaCore
 import StateTransfer
 import StorageFiles

@@ -1,6 +1,7 @@
 import Background
 import Codec
 import Glibc
+import Platform
 import Repair
 import StateStore
 import StateTransfer

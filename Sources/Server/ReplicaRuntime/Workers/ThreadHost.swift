@@ -1,5 +1,6 @@
 import Background
 import Codec
+import Platform
 import RaftLog
 import ReplicaCore
 import StateStore

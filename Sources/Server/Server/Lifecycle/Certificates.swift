@@ -3,6 +3,7 @@ import Discovery
 import Glibc
 import HTTPTransport
 import Logging
+import Platform
 import TLS
 
 /// The TLS policies of this process and their reloading: one for the client ports, one for incoming and outgoing peer

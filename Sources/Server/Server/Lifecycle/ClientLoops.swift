@@ -6,6 +6,7 @@ import HTTPTransport
 import Logging
 import NIOCore
 import NIOPosix
+import Platform
 import Proxy
 import ReplicaRuntime
 import StorageFiles

@@ -39,7 +39,7 @@ struct EtcdSnapshotFormat: SnapshotFormat {
         guard descriptor >= 0 else { throw .failed("cannot create \(output): \(FileOperations.errorText(errno))") }
         defer { close(descriptor) }
         // etcd trusts its snapshot, and no later check could compare the keys with the state hash.
-        _ = try BackupFile.verify(input)
+        _ = try BackupFile.verify(input, threads: .one)
         let notices = try EtcdExport.convert(backup: input, to: descriptor, isCancelled: isCancelled)
         for notice in notices { logger.warning("snapshot in etcd's format: \(notice)") }
         return try CopySource(consuming: output)

@@ -1,5 +1,6 @@
 import Background
 import Glibc
+import Platform
 import StorageFiles
 import Synchronization
 

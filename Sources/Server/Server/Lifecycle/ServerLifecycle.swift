@@ -14,6 +14,7 @@ import NIOCore
 import NIOPosix
 import OperatorText
 import PeerTransport
+import Platform
 import Proxy
 import Raft
 import RaftLog

@@ -1,6 +1,7 @@
 import Background
 import Dispatch
 import Glibc
+import Platform
 import Synchronization
 
 /// Writes lines to a file descriptor on a dedicated thread, so that callers never block, whatever the reader does.

@@ -8,8 +8,8 @@ import ReplicaCore
 import ReplicaRuntime
 import Synchronization
 
-/// `Maintenance.Snapshot`: streams a hot backup in chunks, followed by the SHA-256 of all data, as etcd does. Each
-/// chunk is read on the thread pool after the client has accepted the previous one.
+/// `Maintenance.Snapshot`: streams a hot backup in chunks, followed by the SHA-256 of all data, as etcd does. A
+/// chunk is read and hashed on the thread pool while the previous one is sent, but only as fast as the client takes them.
 final class SnapshotCall: RequestStream {
     private let context: ServiceContext
     private let caller: Caller
@@ -29,6 +29,28 @@ final class SnapshotCall: RequestStream {
 
     private final class Cancellation: Sendable {
         let isCancelled = Atomic(false)
+    }
+
+    private struct Chunk {
+        let message: ByteBuffer
+        /// The offset after the chunk, and the digest of all bytes before that.
+        let end: UInt64
+        let digest: SHA256
+    }
+
+    private struct ResponseEncoder {
+        let storageVersion: String?
+        let mayBeStale: Bool
+
+        func encode(_ blob: [UInt8], remaining: UInt64) -> ByteBuffer {
+            var message = ByteBufferAllocator().buffer(capacity: blob.count + 48)
+            message.writeField(2, remaining)
+            message.writeMessageHead(3, bytes: blob.count)
+            message.writeBytes(blob)
+            if let storageVersion { message.writeField(4, Array(storageVersion.utf8)) }
+            if mayBeStale { message.writeBytes(Etcdserverpb_SnapshotResponse.staleMark) }
+            return message
+        }
     }
 
     static let accessRule = AccessRule.root(.local)
@@ -101,18 +123,25 @@ final class SnapshotCall: RequestStream {
 
     private func sendNext() {
         guard let source, !isReading, responseStream.isWritable else { return }
-        guard sentBytes < source.size else { return sendDigest() }
+        if sentBytes < source.size { readNext() } else { sendDigest() }
+    }
+
+    private func readNext() {
+        guard let source, sentBytes < source.size, responseStream.isWritable else { return }
         isReading = true
         let offset = sentBytes
         let digest = digest
         let length = Int(min(UInt64(Self.chunkBytes), source.size - sentBytes))
-        BackgroundPool.member.run(on: context.loop) { () throws -> (chunk: ByteBuffer, digest: SHA256) in
-            let chunk = ByteBuffer(bytes: try source.read(offset, length))
+        let encoder = encoder
+        let remaining = source.size - offset - UInt64(length)
+        BackgroundPool.member.run(on: context.loop) { () throws -> Chunk in
+            let bytes = try source.read(offset, length)
             var digest = digest
-            chunk.withUnsafeReadableBytes { digest.update(bufferPointer: $0) }
-            return (chunk, digest)
+            bytes.withUnsafeBytes { digest.update(bufferPointer: $0) }
+            return Chunk(
+                message: encoder.encode(bytes, remaining: remaining), end: offset + UInt64(length), digest: digest)
         } completion: { result in
-            self.handleChunk(result, of: source.size)
+            self.handleChunk(result)
         }
     }
 
@@ -125,32 +154,28 @@ final class SnapshotCall: RequestStream {
         caller.cancel()
     }
 
-    private func handleChunk(_ result: Result<(chunk: ByteBuffer, digest: SHA256), any Error>, of size: UInt64) {
+    private func handleChunk(_ result: Result<Chunk, any Error>) {
         isReading = false
         if caller.isCancelled { return end() }
-        let read: (chunk: ByteBuffer, digest: SHA256)
-        do { read = try result.get() } catch { return fail("cannot read the snapshot: \(error)") }
-        digest = read.digest
-        sentBytes += UInt64(read.chunk.readableBytes)
-        send(read.chunk, remaining: size - min(size, sentBytes))
+        let chunk: Chunk
+        do { chunk = try result.get() } catch { return fail("cannot read the snapshot: \(error)") }
+        digest = chunk.digest
+        sentBytes = chunk.end
+        // Before this chunk makes the stream unwritable.
+        readNext()
+        responseStream.send(chunk.message)
         responseStream.flush()
         sendNext()
     }
 
     private func sendDigest() {
-        send(ByteBuffer(bytes: digest.finalize()), remaining: 0)
+        responseStream.send(encoder.encode(Array(digest.finalize()), remaining: 0))
         end()
         responseStream.finish(nil)
     }
 
-    private func send(_ blob: ByteBuffer, remaining: UInt64) {
-        var message = ByteBufferAllocator().buffer(capacity: blob.readableBytes + 48)
-        message.writeField(2, remaining)
-        message.writeMessageHead(3, bytes: blob.readableBytes)
-        message.writeImmutableBuffer(blob)
-        if let storage = context.version.storage { message.writeField(4, Array(storage.utf8)) }
-        if copy?.mayBeStale == true { message.writeBytes(Etcdserverpb_SnapshotResponse.staleMark) }
-        responseStream.send(message)
+    private var encoder: ResponseEncoder {
+        ResponseEncoder(storageVersion: context.version.storage, mayBeStale: copy?.mayBeStale == true)
     }
 
     private func fail(_ reason: String) {

@@ -89,9 +89,9 @@ int etclite_page_checksum_needs_seal(struct sqlite3 *db);
 /* Seals the database with the next commit that writes page 1. The WAL must be empty: its frames would fail verification. */
 void etclite_page_checksum_seal(struct sqlite3 *db);
 
-/* Writes the checksums of a closed file. Needed after VACUUM INTO, which may write other pages before page 1, from which this
- * VFS learns that the file has checksums. Returns 0, or -1 with errno set. */
-int etclite_page_checksum_stamp(const char *path);
+/* This VFS learns from page 1 that a file has checksums, but VACUUM INTO writes that page last. Its target therefore needs this URI
+ * parameter, with the page size as the value. */
+#define ETCLITE_CHECKSUMMED_PAGE_SIZE "checksummed_page_size"
 
 /* True when a page, as stored in the file, has the checksum that belongs to its 1-based number. */
 int etclite_page_checksum_is_valid(const unsigned char *page, int bytes, unsigned int number);

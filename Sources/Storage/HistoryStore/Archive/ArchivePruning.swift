@@ -158,6 +158,8 @@ package struct ArchivePruning: Sendable {
             if let error = history.unreadable.first?.error { throw error }
             var replay = HistoryReplay(history: history, progress: progress)
             replay.cancellation = timeline.source.cancellation
+            // A member prunes while it serves.
+            replay.threads = .one
             let report = try replay.run(upTo: index, into: path)
             try FileOperations.remove(path)
             guard case .base(let base) = report.start, base.mark.index == index, report.skipped.isEmpty else {

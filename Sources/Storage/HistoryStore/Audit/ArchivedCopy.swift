@@ -40,7 +40,7 @@ final class ArchivedCopy {
 
     /// Verifies a base snapshot, and returns its state.
     func baseState() throws(StorageError) -> StateMark {
-        _ = try BackupFile.verify(path, cancellation)
+        _ = try BackupFile.verify(path, threads: .one, cancellation)
         return StateMark(try BackupFile.readMetadata(path).1)
     }
 }

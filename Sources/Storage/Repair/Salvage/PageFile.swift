@@ -62,7 +62,7 @@ final class PageFile {
                 if pread(wal, &page, page.count, off_t(offset)) == PageFile.pageBytes { return page }
             } else if pread(database, &page, page.count, off_t(number - 1) * off_t(PageFile.pageBytes))
                 == PageFile.pageBytes,
-                !verifiesPages || PageChecksum.isValid(page, number: number)
+                !verifiesPages || page.withUnsafeBytes({ PageChecksum.isValid($0, number: number) })
             {
                 return page
             }

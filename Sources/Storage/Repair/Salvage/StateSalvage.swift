@@ -163,9 +163,8 @@ package final class StateSalvage {
         let problems = try metadata.complete(attached: keys.leases(), mayDropAuth: mayDropAuth)
         let identity = identity
         report.member = metadata.members.first { $0.id == identity.member }
-        _ = try BackupFile.write(to: backup, identity: identity) { (path) throws(StorageError) in
+        _ = try BackupFile.write(to: backup, identity: identity, as: .intermediate) { (path) throws(StorageError) in
             try writeState(to: path, upTo: limit)
-            progress?("verifying the result", 0, nil)
         }
         let omitted = try markOmittedEntries()
         report.losses = try keys.losses()

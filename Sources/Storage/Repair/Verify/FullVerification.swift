@@ -277,6 +277,8 @@ package final class FullVerification {
         checkSchema(connection, Schema.state)
         let leftovers = Leftovers()
         let log = ProgressLog("checking \(connection.path)")
+        let pending = FastPassThread(beside: connection)
+        defer { pending?.cancel() }
         let isWellFormed = log.countingReads(of: connection, stage: "step 1 of 2 (structure)") {
             checkStructure(connection, onLostPages: { leftovers.pages = $0 })
         }
@@ -287,7 +289,8 @@ package final class FullVerification {
             let state = try reader.state()
             applied = state.applied.index
             try log.countingReads(of: connection, stage: "step 2 of 2 (contents)") { () throws(StorageError) in
-                try checkNodes(reader, state, leftovers)
+                let pass = if let pending { try pending.wait() } else { try FastPass(reader) }
+                try checkNodes(reader, state, after: pass, leftovers)
             }
             try checkEvents(reader, state)
             _ = try reader.members()
@@ -297,15 +300,19 @@ package final class FullVerification {
         return true
     }
 
-    private func checkNodes(_ reader: StateReader, _ state: StateMetadata, _ leftovers: Leftovers) throws(StorageError)
-    {
+    private func checkNodes(
+        _ reader: StateReader, _ state: StateMetadata, after pass: FastPass?, _ leftovers: Leftovers
+    ) throws(StorageError) {
         let file = directory.stateDatabase
         // Before the summary, which fails at the first missing value and cannot tell how many there are.
-        if let problem = try reader.findMVCCProblem(state, tolerating: leftovers) {
+        if let problem = try reader.findMVCCProblem(state, after: pass, tolerating: leftovers) {
             report(file, "tables newest, deleted and revisions", problem)
         }
         let progress = progress
-        let summary = try StateSummary(reader) { progress?("checking the state database", UInt64($0), nil) }
+        let summary =
+            if let pass { pass.summary } else {
+                try StateSummary(reader) { progress?("checking the state database", UInt64($0), nil) }
+            }
         nodes = UInt64(summary.nodes)
         keys = UInt64(summary.keys)
         stateHash = summary.hash

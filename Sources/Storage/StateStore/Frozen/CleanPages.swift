@@ -14,11 +14,14 @@ package final class CleanPages {
     private let layout: PageLayout
     /// A page without its checksum.
     private let usableBytes: Int
+    private let zeros: [UInt8]
     /// One bit for each page on the freelist.
     private var free: [UInt64]
     private var freelistTrunks: Set<Int> = []
     /// Recently used pages of the pointer map.
     private var maps: [Int: [UInt8]] = [:]
+
+    private typealias Page = UnsafeRawBufferPointer
 
     /// The page types of the pointer map (1.8).
     private enum Kind: UInt8 {
@@ -33,44 +36,55 @@ package final class CleanPages {
         pageCount = try connection.pageCount()
         layout = PageLayout(pageBytes: pageBytes)
         usableBytes = pageBytes - PageChecksum.bytes
+        zeros = [UInt8](repeating: 0, count: pageBytes)
         free = [UInt64](repeating: 0, count: pageCount / 64 + 1)
         try readFreelist()
     }
 
     /// - Parameter numbers: Page numbers count from 1.
     package func read(_ numbers: Range<Int>) throws(StorageError) -> [UInt8] {
-        let stored = try readStored(numbers)
-        var cleaned: [UInt8] = []
-        cleaned.reserveCapacity(stored.count)
-        for (number, start) in zip(numbers, stride(from: 0, to: stored.count, by: pageBytes)) {
-            var page = Array(stored[start..<start + pageBytes])
-            let unused = try unusedRanges(of: page, number)
-            page.withUnsafeMutableBytes { bytes in
-                for range in unused {
-                    UnsafeMutableRawBufferPointer(rebasing: bytes[range]).initializeMemory(as: UInt8.self, repeating: 0)
+        var pages = try readStored(numbers)
+        try pages.withUnsafeMutableBufferPointer { (buffer) throws(StorageError) in
+            for (number, start) in zip(numbers, stride(from: 0, to: buffer.count, by: pageBytes)) {
+                let page = UnsafeMutableRawBufferPointer(.init(rebasing: buffer[start..<start + pageBytes]))
+                if try zeroUnusedBytes(of: page, number) || isUnused(number) {
+                    PageChecksum.set(page, number: UInt32(number))
                 }
             }
-            PageChecksum.set(&page, number: UInt32(number))
-            cleaned += page
         }
-        return cleaned
+        return pages
     }
 
     /// The cleaned page; nil if the stored one is clean already.
     func replacement(for number: Int) throws(StorageError) -> [UInt8]? {
         var page = try readStored(number..<number + 1)
-        let stored = page
-        for range in try unusedRanges(of: page, number) {
-            page.replaceSubrange(range, with: [UInt8](repeating: 0, count: range.count))
+        let hasChanged = try page.withUnsafeMutableBufferPointer { (buffer) throws(StorageError) in
+            try zeroUnusedBytes(of: UnsafeMutableRawBufferPointer(buffer), number)
         }
-        guard memcmp(page, stored, pageBytes) != 0 else { return nil }
-        PageChecksum.set(&page, number: UInt32(number))
+        guard hasChanged else { return nil }
+        page.withUnsafeMutableBytes { PageChecksum.set($0, number: UInt32(number)) }
         return page
     }
 
-    private func unusedRanges(of page: [UInt8], _ number: Int) throws(StorageError) -> [Range<Int>] {
-        // The lock-byte page (1.4) and the leaves of the freelist may never have been written, and then have no
-        // checksum.
+    /// Returns whether the page has changed, and so needs a new checksum.
+    private func zeroUnusedBytes(of page: UnsafeMutableRawBufferPointer, _ number: Int) throws(StorageError) -> Bool {
+        var hasChanged = false
+        for range in try unusedRanges(of: Page(page), number) {
+            guard let start = page.baseAddress.map({ $0 + range.lowerBound }), memcmp(start, zeros, range.count) != 0
+            else { continue }
+            memset(start, 0, range.count)
+            hasChanged = true
+        }
+        return hasChanged
+    }
+
+    /// Whether this is the lock-byte page (1.4) or a leaf of the freelist. Those may never have been written, and then
+    /// have no checksum.
+    private func isUnused(_ number: Int) -> Bool {
+        number == layout.lockPage || isFree(number) && !freelistTrunks.contains(number)
+    }
+
+    private func unusedRanges(of page: Page, _ number: Int) throws(StorageError) -> [Range<Int>] {
         if number == layout.lockPage { return [0..<usableBytes] }
         if number > 1, number == layout.mapPage(of: number) {
             try verify(page, number)
@@ -80,7 +94,7 @@ package final class CleanPages {
         guard (kind == .free) == isFree(number) else {
             throw corruption(number, "the freelist and the pointer map disagree")
         }
-        if kind == .free, !freelistTrunks.contains(number) { return [0..<usableBytes] }
+        if isUnused(number) { return [0..<usableBytes] }
         try verify(page, number)
         switch kind {
         case .free:
@@ -104,7 +118,7 @@ package final class CleanPages {
         let cellPointers: Range<Int>
     }
 
-    private func header(of page: [UInt8], _ number: Int) throws(StorageError) -> Header {
+    private func header(of page: some PageBytes, _ number: Int) throws(StorageError) -> Header {
         let start = number == 1 ? 100 : 0
         guard let type = BTreePageType(rawValue: page[start]) else { throw corruption(number, "its header is invalid") }
         let content = page.number(at: start + 5, bytes: 2)
@@ -119,7 +133,7 @@ package final class CleanPages {
         return header
     }
 
-    private func unusedRanges(ofBTree page: [UInt8], _ number: Int) throws(StorageError) -> [Range<Int>] {
+    private func unusedRanges(ofBTree page: Page, _ number: Int) throws(StorageError) -> [Range<Int>] {
         let header = try header(of: page, number)
         var ranges = [header.cellPointers.upperBound..<header.contentStart]
         var block = header.firstFreeblock
@@ -205,11 +219,11 @@ package final class CleanPages {
             throw corruption(number, "a page refers to it, but it does not exist")
         }
         let page = try readStored(number..<number + 1)
-        try verify(page, number)
+        try page.withUnsafeBufferPointer { (bytes) throws(StorageError) in try verify(Page(bytes), number) }
         return page
     }
 
-    private func verify(_ page: [UInt8], _ number: Int) throws(StorageError) {
+    private func verify(_ page: Page, _ number: Int) throws(StorageError) {
         guard PageChecksum.isValid(page, number: UInt32(number)) else {
             throw corruption(number, "its checksum is wrong")
         }
@@ -220,8 +234,16 @@ package final class CleanPages {
     }
 }
 
-extension [UInt8] {
-    fileprivate func number(at offset: Int, bytes: Int) -> Int { Int(bigEndian(at: offset, count: bytes)) }
+/// A page in an array of its own, or within a larger buffer.
+private protocol PageBytes: RandomAccessCollection<UInt8> where Index == Int {}
+extension [UInt8]: PageBytes {}
+extension UnsafeRawBufferPointer: PageBytes {}
+
+extension PageBytes {
+    /// A big-endian number; 0 if it extends past the end.
+    fileprivate func number(at offset: Int, bytes: Int) -> Int {
+        offset + bytes <= count ? self[offset..<offset + bytes].reduce(0) { $0 << 8 | Int($1) } : 0
+    }
 
     /// Reads a varint and advances `offset`. The end of the page ends it too.
     fileprivate func varint(at offset: inout Int) -> Int {
@@ -235,8 +257,11 @@ extension [UInt8] {
         return value
     }
 
+}
+
+extension [UInt8] {
     /// An unsigned number of up to four bytes; 0 if it extends past the end.
     package func bigEndian(at offset: Int, count: Int) -> UInt32 {
-        offset + count <= self.count ? self[offset..<offset + count].reduce(0) { $0 << 8 | UInt32($1) } : 0
+        UInt32(truncatingIfNeeded: number(at: offset, bytes: count))
     }
 }

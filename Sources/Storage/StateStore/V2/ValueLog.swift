@@ -23,7 +23,7 @@ package struct ValueLog {
     /// each.
     static let maxInlineBytes = 128
 
-    static func isLong(_ value: [UInt8]) -> Bool { value.count > maxInlineBytes }
+    static func isLong(_ value: some Collection<UInt8>) -> Bool { value.count > maxInlineBytes }
 
     private let insert: Statement
     private let delete: Statement

@@ -8,11 +8,19 @@ import StorageFiles
 
 /// Makes backups offline, and verifies and restores them. A running member makes its own with `PreparedCopy`.
 package enum BackupFile {
+    /// The use of a new backup, which decides who checks it.
+    package enum Purpose: Sendable {
+        /// It gets its name only once it has been verified, sealed and synced.
+        case kept
+        /// The command goes on to restore or verify this private file, and that is its one check.
+        case intermediate
+    }
+
     /// Makes a backup offline: the stored state, plus the entries that are known to be committed.
     package static func make(
-        of reader: DirectoryReader, to path: String, progress: ProgressReport?
+        of reader: DirectoryReader, to path: String, as purpose: Purpose = .kept, progress: ProgressReport?
     ) throws(StorageError) -> CopyManifest {
-        try write(to: path, identity: reader.log.identity) { (partial: String) throws(StorageError) in
+        try write(to: path, identity: reader.log.identity, as: purpose) { (partial: String) throws(StorageError) in
             progress?("copying the state database", 0, nil)
             defer { progress?("verifying the backup", 0, nil) }
             if reader.hasStateDatabase { try StateCopy.make(of: reader.directory, to: partial) }
@@ -22,7 +30,9 @@ package enum BackupFile {
     }
 
     /// Makes a backup from the state database alone, for when the log is unreadable. It may lack the latest changes.
-    package static func make(ofStateIn directory: DataDirectory, to path: String, progress: ProgressReport?)
+    package static func make(
+        ofStateIn directory: DataDirectory, to path: String, as purpose: Purpose = .kept, progress: ProgressReport?
+    )
         throws(StorageError)
         -> CopyManifest
     {
@@ -37,7 +47,8 @@ package enum BackupFile {
             return try LogContents(try Connection(directory.log, as: .immutable)).identity
         }()
         return try write(
-            to: path, identity: identity ?? Identity(member: .none, cluster: ClusterID(0), origin: "unknown")
+            to: path, identity: identity ?? Identity(member: .none, cluster: ClusterID(0), origin: "unknown"),
+            as: purpose
         ) {
             (partial: String) throws(StorageError) in
             progress?("copying the state database", 0, nil)
@@ -49,17 +60,21 @@ package enum BackupFile {
     }
 
     /// Makes a backup from data imported from another store.
-    package static func make(to path: String, identity: Identity, _ fill: (StateImport) throws(StorageError) -> Void)
+    package static func make(
+        to path: String, identity: Identity, as purpose: Purpose = .kept,
+        _ fill: (StateImport) throws(StorageError) -> Void
+    )
         throws(StorageError) -> CopyManifest
     {
-        try write(to: path, identity: identity) { (partial: String) throws(StorageError) in
+        try write(to: path, identity: identity, as: purpose) { (partial: String) throws(StorageError) in
             try fill(StateImport(partial))
         }
     }
 
     /// Makes a backup of the state database that `makeCopy` builds, as one file without a WAL, at the path it is given.
     package static func write(
-        to path: String, identity: Identity, _ makeCopy: (String) throws(StorageError) -> Void
+        to path: String, identity: Identity, as purpose: Purpose = .kept,
+        _ makeCopy: (String) throws(StorageError) -> Void
     ) throws(StorageError) -> CopyManifest {
         let staged = try StagedFile(for: path)
         try makeCopy(staged.path)
@@ -67,17 +82,23 @@ package enum BackupFile {
         let file = try Connection(staged.path, as: .scratch)
         try ManifestDatabase.writeManifest(file, identity)
         file.close()
-        return try publish(staged)
+        return try publish(staged, as: purpose)
     }
 
-    /// Verifies and seals a finished file, and gives it its name.
+    /// Gives a finished file its name.
     ///
     /// - Parameter stateHash: The expected state hash; nil accepts the one in the manifest.
-    package static func publish(_ staged: StagedFile, stateHash: String? = nil) throws(StorageError) -> CopyManifest {
-        let manifest = try verify(staged.path)
+    package static func publish(_ staged: StagedFile, as purpose: Purpose, stateHash: String? = nil)
+        throws(StorageError) -> CopyManifest
+    {
+        let manifest = purpose == .kept ? try verify(staged.path) : try readMetadata(staged.path).0
         guard stateHash == nil || stateHash == manifest.stateHash else {
             throw .corrupted(
                 file: staged.path, location: "backup.state_hash", reason: "the server announced \(stateHash ?? "")")
+        }
+        guard purpose == .kept else {
+            try staged.publishWithoutSync()
+            return manifest
         }
         try seal(staged.path)
         Failpoint.hit("backup.before-rename")
@@ -94,13 +115,15 @@ package enum BackupFile {
     }
 
     /// Reads the manifest and verifies the file against it: SQLite's structure, the schema and the state hash.
-    package static func verify(_ path: String, _ cancellation: CancellationToken = CancellationToken())
+    package static func verify(
+        _ path: String, threads: StateCheck.Threads = .two, _ cancellation: CancellationToken = CancellationToken()
+    )
         throws(StorageError)
         -> CopyManifest
     {
         let connection = try open(path, cancellation)
         defer { connection.close() }
-        return try ManifestDatabase.verify(StateReader(connection))
+        return try ManifestDatabase.verify(StateReader(connection), threads: threads)
     }
 
     /// Reads the manifest, the `state` row and the timeline number, without verifying the keys.
@@ -150,7 +173,7 @@ package enum BackupFile {
     package static func restore(
         _ file: String, into directory: DataDirectory, as options: RestoreOptions
     ) throws(StorageError) -> CopyManifest {
-        let manifest = try unpack(file, to: directory.stateDatabase)
+        let manifest = try unpack(file, to: directory.stateDatabase, willBeSynced: true)
         Failpoint.hit("restore.copied")
         _ = try startCluster(in: directory, from: file, as: options)
         return manifest
@@ -210,19 +233,21 @@ package enum BackupFile {
 
     /// Copies a backup to `path`, verifies it, and makes the copy a state database.
     ///
-    /// - Parameter isTemporary: Whether `file` is a private copy, which is moved if it is on the same file system.
+    /// - Parameters:
+    ///   - isTemporary: Whether `file` is a private copy, which is moved if it is on the same file system.
+    ///   - willBeSynced: See `FileOperations.copy`.
     package static func unpack(
-        _ file: String, to path: String, isTemporary: Bool = false,
-        _ cancellation: CancellationToken = CancellationToken()
+        _ file: String, to path: String, isTemporary: Bool = false, willBeSynced: Bool = false,
+        threads: StateCheck.Threads = .two, _ cancellation: CancellationToken = CancellationToken()
     ) throws(StorageError) -> CopyManifest {
         try FileOperations.requireFile(file, followLinks: true)
         // Like a copy, the new name is synced only when the caller publishes the result. A rename fails across file
         // systems.
         let isMoved = isTemporary && (FileSystem.simulated?.rename(file, path) ?? (rename(file, path) == 0))
-        if !isMoved { try FileOperations.copy(file, to: path) }
+        if !isMoved { try FileOperations.copy(file, to: path, willBeSynced: willBeSynced) }
         // Verify the copy, because the original could be modified concurrently.
         let manifest = try reportingErrors(file, inPlaceOf: path) { () throws(StorageError) in
-            try verify(path, cancellation)
+            try verify(path, threads: threads, cancellation)
         }
         do {
             let database = try Connection(path, as: .scratch)

@@ -25,12 +25,11 @@ package enum ReleaseCandidateBackup {
         return hasManifest && (try? file.integer("PRAGMA application_id")) == 0
     }
 
-    /// Writes the converted backup to `path`, and verifies it. The original is only read.
+    /// Writes the converted backup to `path`, where the caller verifies it. The original is only read.
     package static func convert(_ file: String, to path: String) throws(StorageError) {
         try FileOperations.copy(file, to: path)
         try BackupFile.reportingErrors(file, inPlaceOf: path) { () throws(StorageError) in
             try convertInPlace(path)
-            _ = try BackupFile.verify(path)
         }
     }
 

@@ -113,9 +113,9 @@ enum ManifestDatabase {
     }
 
     /// Runs `StateCheck`, and returns the manifest if it matches the contents.
-    static func verify(_ reader: StateReader) throws(StorageError) -> CopyManifest {
+    static func verify(_ reader: StateReader, threads: StateCheck.Threads) throws(StorageError) -> CopyManifest {
         var manifest = try readManifest(reader)
-        let (state, summary) = try StateCheck.run(reader, tolerating: Leftovers())
+        let (state, summary) = try StateCheck.run(reader, tolerating: Leftovers(), threads: threads)
         func require<Value: Equatable>(_ column: String, _ stored: Value, _ found: Value) throws(StorageError) {
             guard stored != found else { return }
             throw .corrupted(

@@ -46,9 +46,7 @@ package struct PreparedCopy {
             switch purpose {
             case .snapshot: break
             case .backup:
-                try frozen.withReader(cancellation) { (reader) throws(StorageError) in
-                    _ = try StateCheck.requireHash(reader)
-                }
+                try frozen.withReader(cancellation, StateCheck.requireHash)
             case .base: try StateCheck.run(frozen, cancellation, tolerating: Leftovers())
             }
             let opened = try StateStream.open(frozen, cancellation, addManifest: addManifest)
@@ -63,7 +61,7 @@ package struct PreparedCopy {
             let file = try Connection(partial, as: .scratch)
             defer { file.close() }
             let manifest = try addManifest(to: file)
-            return log == nil ? try BackupFile.verify(partial, cancellation) : manifest
+            return log == nil ? try BackupFile.verify(partial, threads: .one, cancellation) : manifest
         }
     }
 

@@ -53,7 +53,7 @@ package enum SnapshotFile {
             throw .corrupted(
                 file: path, location: "table backup", reason: "no log can continue from its position and checksum")
         }
-        _ = try ManifestDatabase.verify(reader)
+        _ = try ManifestDatabase.verify(reader, threads: .two)
         let state = try reader.state()
         _ = try reader.access()
         // Once installed, such a counter would stop the member at every start.

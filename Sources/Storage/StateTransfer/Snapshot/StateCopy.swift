@@ -53,18 +53,24 @@ package enum StateCopy {
         try Schema.require(copy, Schema.state)
     }
 
-    /// Rewrites a private copy without its `Leftovers`. Nothing is deleted from one that fails the check.
-    package static func removeLeftovers(from path: String) throws(StorageError) {
+    /// Runs `StateCheck` on a private copy that has no WAL, and rewrites it if it has `Leftovers`.
+    package static func checkAndRemoveLeftovers(_ path: String) throws(StorageError) {
+        func check(tolerating leftovers: Leftovers?) throws(StorageError) {
+            let reader = try StateReader(path: path, as: .immutable)
+            defer { reader.close() }
+            _ = try StateCheck.run(reader, tolerating: leftovers, threads: .two)
+        }
         let leftovers = Leftovers()
-        guard (try? StateCheck.run(path, tolerating: leftovers)) != nil, !leftovers.isEmpty else { return }
+        try check(tolerating: leftovers)
+        if leftovers.isEmpty { return }
         try Connection.execute(Leftovers.deletion, in: path, as: .stateWriter)
         try make(ofRunning: path, to: path + ".next", lock: StateFileLock(), cancellation: CancellationToken())
         for suffix in FileOperations.databaseSuffixes { try FileOperations.remove(path + suffix) }
         try FileOperations.rename(path + ".next", to: path)
-        try StateCheck.run(path)
+        try check(tolerating: nil)
     }
 
-    /// Applies `log` up to `target` to the copy at `path`, then verifies it by recomputing the state hash.
+    /// Applies `log` up to `target` to the copy at `path`, and leaves it without a WAL. The caller checks the result.
     ///
     /// - Parameter log: Nil applies nothing.
     /// - Returns: The resulting metadata. It may be ahead of `target` if a server kept writing during the copy.
@@ -81,8 +87,6 @@ package enum StateCopy {
         }
         assert(
             store.state.applied.index <= max(copied, target), "copy: only the copy itself can be ahead of the target")
-        let summary = try StateSummary(reader) { progress?("verifying the state database", UInt64($0), nil) }
-        try summary.require(store.state, file: path)
         let state = store.state
         try store.closeAsFile()
         return state

@@ -1,4 +1,5 @@
 import Glibc
+import Platform
 import SQLite
 
 /// The file and directory system calls that the storage layer makes outside SQLite.
@@ -233,9 +234,9 @@ package enum FileOperations {
     }
 
     /// Copies a file's bytes to a path that must not exist yet.
-    package static func copy(_ old: String, to new: String, _ cancellation: CancellationToken? = nil)
-        throws(StorageError)
-    {
+    ///
+    /// - Parameter willBeSynced: Lets the disk write the copy while it is made, which a temporary one does not need.
+    package static func copy(_ old: String, to new: String, willBeSynced: Bool = false) throws(StorageError) {
         if let files = FileSystem.simulated {
             guard let bytes = files.read(old, 0, files.stat(old)?.size ?? 0), files.append(new, bytes) else {
                 throw .failed("cannot copy \(old) to \(new)")
@@ -249,12 +250,13 @@ package enum FileOperations {
         guard target >= 0 else { throw makeError("cannot create \(new)", errno) }
         defer { close(target) }
         var buffer = [UInt8](repeating: 0, count: 1 << 18)
+        var writeback = Writeback()
         while true {
             let count = read(source, &buffer, buffer.count)
             guard count >= 0 else { throw .failed("cannot read \(old): \(errorText(errno))") }
             if count == 0 { return }
-            if cancellation?.isCancelled == true { throw .failed("the copy of \(old) was cancelled") }
             try writeAll(buffer[..<count], to: target, name: new)
+            if willBeSynced, !writeback.didWrite(count, to: target) { throw makeError("cannot write \(new)", errno) }
         }
     }
 
@@ -268,14 +270,22 @@ package enum FileOperations {
 
     /// Writes all bytes, retrying after partial writes.
     package static func writeAll(_ bytes: ArraySlice<UInt8>, to descriptor: Int32, name: String) throws(StorageError) {
+        try bytes.withUnsafeBufferPointer { (buffer) throws(StorageError) in
+            try writeAll(UnsafeRawBufferPointer(buffer), to: descriptor, name: name)
+        }
+    }
+
+    package static func writeAll(_ bytes: UnsafeRawBufferPointer, to descriptor: Int32, name: String)
+        throws(StorageError)
+    {
         var remaining = bytes
         while !remaining.isEmpty {
-            let count = remaining.withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
+            let count = write(descriptor, remaining.baseAddress, remaining.count)
             if count < 0, errno == EINTR { continue }
             guard count > 0 else {
                 throw makeError("cannot write \(name)", errno)
             }
-            remaining = remaining.dropFirst(count)
+            remaining = UnsafeRawBufferPointer(rebasing: remaining[count...])
         }
         guard ThreadPacing.isActive,
             (0..<bytes.count).contains(lseek(descriptor, 0, SEEK_CUR) % ThreadPacing.sliceBytes)

@@ -1,4 +1,5 @@
 import Glibc
+import Platform
 
 /// A file that a command builds in a private directory beside its target, and that gets the target's name only when it
 /// is complete.
@@ -14,6 +15,7 @@ package final class StagedFile {
     private let scratch: ScratchDirectory
     /// Open from `create` to `endAppending`.
     private var descriptor: Int32 = -1
+    private var writeback = Writeback()
 
     /// A directory for intermediate files.
     package var directory: String { scratch.path }
@@ -36,15 +38,20 @@ package final class StagedFile {
         guard descriptor >= 0 else { throw FileOperations.makeError("cannot create \(target)", errno) }
     }
 
-    package func append(_ bytes: [UInt8]) throws(StorageError) {
-        try FileOperations.writeAll(bytes[...], to: descriptor, name: target)
+    package func append(_ bytes: UnsafeRawBufferPointer) throws(StorageError) {
+        try FileOperations.writeAll(bytes, to: descriptor, name: target)
+        guard writeback.didWrite(bytes.count, to: descriptor) else { throw writeError }
     }
 
+    private var writeError: StorageError { FileOperations.makeError("cannot write \(target)", errno) }
+
     /// Syncs and closes the file. A network file system may report a full disk only now.
-    package func endAppending() throws(StorageError) {
-        guard DiskProgress.sync(descriptor, isDataOnly: true) else {
-            throw FileOperations.makeError("cannot write \(target)", errno)
-        }
+    ///
+    /// - Parameter trailerBytes: The number of appended bytes, at the end, that do not belong to the file.
+    package func endAppending(dropping trailerBytes: Int = 0) throws(StorageError) {
+        guard trailerBytes == 0 || ftruncate(descriptor, lseek(descriptor, 0, SEEK_CUR) - trailerBytes) == 0,
+            DiskProgress.sync(descriptor, isDataOnly: true)
+        else { throw writeError }
         close(descriptor)
         descriptor = -1
     }
@@ -60,6 +67,9 @@ package final class StagedFile {
         // Some file systems have no links.
         try FileOperations.renameWithoutReplacing(path, to: target)
     }
+
+    /// Gives the file the target's name, in a private directory that need not survive a power loss.
+    package func publishWithoutSync() throws(StorageError) { try FileOperations.rename(path, to: target) }
 
     private static func nameIsTaken(_ path: String) -> StorageError {
         .rejected("\(path) already exists; choose another name")

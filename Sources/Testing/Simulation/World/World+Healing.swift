@@ -76,6 +76,10 @@ extension World {
         let state =
             hadPageFault ? try StateCheck.run(in: host.directory) : try StateCheck.run(host.directory.stateDatabase)
         checks.installed(state.applied, hash: state.hash, by: host.id)
+        guard !hadPageFault else { return }
+        let reader = try StateReader(path: host.directory.stateDatabase, as: .reader)
+        defer { reader.close() }
+        if try FastPass(reader) == nil { checks.report("sound states", "the check of \(host.id) needs the join") }
     }
 
     /// At the end of a run. Without page faults, it shows that `StateCheck` raises no false alarm.

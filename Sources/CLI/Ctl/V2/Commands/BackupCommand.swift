@@ -53,7 +53,7 @@ enum BackupCommand {
                 }
                 var received: UInt64 = 0
                 for try await chunk in body {
-                    try incoming.append(chunk)
+                    try chunk.withUnsafeBytes(incoming.append)
                     received += UInt64(chunk.count)
                     ProgressPrinter.report("bytes received", received, nil)
                 }

@@ -2,6 +2,7 @@ import Discovery
 import EtcdFormats
 import EtcdProto
 import GoCompat
+import Platform
 import ProcessSupport
 import Recovery
 import StorageFiles
@@ -20,6 +21,8 @@ extension V3 {
                 throw saveError("snapshot must be requested to one selected node, not multiple [\(list)]")
             }
             let options = invocation.options
+            Allocator.returnLargeBlocks()
+            Allocator.keepSparePages()
             do {
                 let target = SnapshotSink(path)
                 var remainingBytes: UInt64? = nil
@@ -32,7 +35,7 @@ extension V3 {
                     if received == 0, chunk.mayBeStale {
                         invocation.console.errorLine("note: \(IncomingBackup.staleNotice)")
                     }
-                    try target.append(Array(chunk.blob))
+                    try chunk.blob.withUnsafeBytes(target.append)
                     remainingBytes = chunk.remainingBytes
                     received += UInt64(chunk.blob.count)
                     ProgressPrinter.report("bytes received", received, received &+ chunk.remainingBytes)
@@ -58,20 +61,19 @@ extension V3 {
         /// Writes the downloaded snapshot. An incomplete download never gets the final name.
         private final class SnapshotSink {
             private let path: String
-            /// Bytes not yet written, because the last 32 may be the digest.
+            /// The first bytes, until there are enough to tell the format.
             private var buffered: [UInt8] = []
             private var backup: IncomingBackup?
             private var etcdSnapshot: StagedFile?
 
             init(_ path: String) { self.path = path }
 
-            func append(_ bytes: [UInt8]) throws {
+            func append(_ bytes: UnsafeRawBufferPointer) throws {
+                guard backup == nil, etcdSnapshot == nil else { return try store(bytes) }
                 buffered += bytes
                 guard buffered.count > digestBytes else { return }
-                if backup == nil, etcdSnapshot == nil { try create() }
-                let ready = buffered.count - digestBytes
-                try store(Array(buffered[..<ready]))
-                buffered.removeFirst(ready)
+                try create()
+                try buffered.withUnsafeBytes(store)
             }
 
             /// As in etcdctl, an existing file is replaced, but only once the new one is complete.
@@ -84,7 +86,7 @@ extension V3 {
                 }
             }
 
-            private func store(_ bytes: [UInt8]) throws {
+            private func store(_ bytes: UnsafeRawBufferPointer) throws {
                 try backup?.append(bytes)
                 try etcdSnapshot?.append(bytes)
             }
@@ -100,9 +102,8 @@ extension V3 {
             func finish() throws {
                 // An etclite backup has its own checksums. An etcd snapshot needs the digest to be restored.
                 if let backup {
-                    _ = try backup.finish()
+                    _ = try backup.finish(dropping: digestBytes)
                 } else if let etcdSnapshot {
-                    try store(buffered)
                     try etcdSnapshot.endAppending()
                     try verifyDigest(of: etcdSnapshot.path)
                     try etcdSnapshot.publish()

@@ -3,6 +3,7 @@ import Codec
 import DequeModule
 import Glibc
 import NIOConcurrencyHelpers
+import Platform
 import ReplicaCore
 import StateStore
 import StorageFiles

@@ -1,5 +1,6 @@
 import Codec
 import MVCC
+import Platform
 import ReplicaCore
 import V2Store
 import Workers
