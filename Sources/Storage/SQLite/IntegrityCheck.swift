@@ -55,7 +55,10 @@ extension Connection {
         releaseCacheMemory()
         var used = SparseBitSet()
         used.insert(1)
+        // Nothing locks a file that is opened as immutable.
+        let readAhead = profile == .immutable ? BackwardReadAhead(path, pageBytes: try pageBytes()) : nil
         let onRead = { (page: Int) in
+            readAhead?.willRead(page: page)
             if !hasPointerMap || layout.mapPage(of: page) != page { used.insert(Int64(page)) }
         }
         let problems = try observingReads(onRead, during: check)
