@@ -48,7 +48,7 @@ struct DiskSpaceTests {
         #expect(!first.send.map(\.body).contains(.timeoutNow))
         let sent = harness.acknowledge(by: [2]) + harness.acknowledge(by: [3])
         #expect(sent.map(\.body).contains(.timeoutNow))
-        #expect(harness.core.durable < harness.core.last.index && harness.core.committed == harness.core.durable)
+        #expect(harness.core.durable < harness.core.last.index && harness.core.durablyCommitted == harness.core.durable)
     }
 
     @Test("Transfer targets are tried in turn until space returns, and only the first attempt is logged")

@@ -50,9 +50,9 @@ struct MembershipTests {
         harness.propose()
         harness.persistAll()
         harness.acknowledge(by: [2])
-        #expect(harness.core.committed == 2, "two of four")
+        #expect(harness.core.durablyCommitted == 2, "two of four")
         harness.acknowledge(by: [4])
-        #expect(harness.core.committed == 3)
+        #expect(harness.core.durablyCommitted == 3)
     }
 
     @Test("A learner receives the log but counts towards the quorum only after promotion")
@@ -62,12 +62,12 @@ struct MembershipTests {
         harness.propose()
         harness.persistAll()
         harness.acknowledge(by: [3])
-        #expect(harness.core.committed == 1)
+        #expect(harness.core.durablyCommitted == 1)
         harness.acknowledge(by: [2])
         harness.step(.proposed([.addVoter(3)]))
         harness.persistAll()
         harness.acknowledge(by: [3])
-        #expect(harness.core.committed == 3)
+        #expect(harness.core.durablyCommitted == 3)
     }
 
     @Test("The old quorum may commit the addition of a voter, but later entries need the new quorum")
@@ -79,7 +79,7 @@ struct MembershipTests {
         harness.persistAll()
         // The leader and member 2 are a quorum both before and after the change.
         #expect(harness.receive(2, 1, .appendAccepted(matched: 2)).committed == 2)
-        #expect(harness.core.committed == 2)
+        #expect(harness.core.durablyCommitted == 2)
         #expect(harness.receive(2, 1, .appendAccepted(matched: 3)).committed == 3)
 
         var four = RaftHarness(voters: [1, 2, 3])
@@ -103,14 +103,14 @@ struct MembershipTests {
         #expect(harness.core.role == .leader)
         harness.persistAll()
         #expect(harness.receive(2, 2, .appendAccepted(matched: 2)).committed == nil)
-        #expect(harness.core.committed == 1)
+        #expect(harness.core.durablyCommitted == 1)
         #expect(harness.receive(2, 2, .appendAccepted(matched: 3)).committed == 3)
     }
 
     @Test("The addition of a second voter commits once durable on the first, even after a crash or a step-down")
     func secondVoterAdditionCommitsAfterCrashOrStepDown() {
         let restarted = RaftHarness(voters: [1], term: 1, commit: 1, log: log([1, 1]), changes: [(2, .addVoter(2))])
-        #expect(restarted.core.committed == 2 && restarted.core.configuration.voters == [1, 2])
+        #expect(restarted.core.durablyCommitted == 2 && restarted.core.configuration.voters == [1, 2])
 
         var slow = RaftHarness(voters: [1])
         slow.becomeLeader(with: [])
@@ -118,9 +118,9 @@ struct MembershipTests {
         slow.propose()
         // The write takes so long that CheckQuorum makes the leader step down.
         while slow.core.role == .leader { slow.sleep() }
-        #expect(slow.core.committed == 1)
+        #expect(slow.core.durablyCommitted == 1)
         slow.persistAll()
-        #expect(slow.core.committed == 2, "later entries need both voters")
+        #expect(slow.core.durablyCommitted == 2, "later entries need both voters")
     }
 
     @Test("A truncated change is reverted")
@@ -143,7 +143,7 @@ struct MembershipTests {
         harness.step(.proposed([.remove(1)]))
         harness.persistAll()
         harness.acknowledge(by: [2])
-        #expect(harness.core.committed == 1, "only one of the two remaining voters has the entry")
+        #expect(harness.core.durablyCommitted == 1, "only one of the two remaining voters has the entry")
         #expect(harness.core.role == .leader)
         let output = harness.receive(3, 1, .appendAccepted(matched: 2))
         #expect(output.committed == 2 && harness.core.role == .follower)
@@ -191,7 +191,7 @@ struct MembershipTests {
         #expect(harness.core.role == .leader)
         harness.persistAll()
         harness.acknowledge(by: [2])
-        #expect(harness.core.role == .follower && harness.core.committed == 3)
+        #expect(harness.core.role == .follower && harness.core.durablyCommitted == 3)
     }
 
     @Test("Appends to a lagging member carry the configuration changes of their entries")

@@ -15,7 +15,7 @@ struct LeaderTests {
         #expect(harness.core.role == .leader && harness.core.last == at(3, in: 4))
         harness.persistAll()
         harness.receive(2, 4, .appendAccepted(matched: 2))
-        #expect(harness.core.committed == 1, "two of three have entry 2, but it belongs to term 2")
+        #expect(harness.core.durablyCommitted == 1, "two of three have entry 2, but it belongs to term 2")
         #expect(harness.receive(2, 4, .appendAccepted(matched: 3)).committed == 3)
     }
 
@@ -47,7 +47,7 @@ struct LeaderTests {
         harness.propose()
         harness.receive(2, 1, .appendAccepted(matched: 2))
         #expect(harness.receive(3, 1, .appendAccepted(matched: 2)).committed == nil)
-        #expect(harness.core.committed == 1)
+        #expect(harness.core.durablyCommitted == 1)
         #expect(harness.persist().committed == 2)
     }
 
@@ -149,7 +149,7 @@ struct LeaderTests {
         var harness = RaftHarness(term: 1)
         harness.receive(2, 1, .heartbeat(round: 0, commit: 2))
         let output = harness.receive(2, 1, .append(previous: .origin, entries: entries(from: 1, [1, 1, 1]), commit: 0))
-        #expect(harness.core.commit == 2 && harness.core.committed == 0 && output.send.isEmpty)
+        #expect(harness.core.commit == 2 && harness.core.durablyCommitted == 0 && output.send.isEmpty)
     }
 
     @Test("A rejected pipelined append shrinks the window to one message, and acknowledgements grow it again")
@@ -193,9 +193,9 @@ struct LeaderTests {
         #expect(
             output.sent(to: 2) == [.append(previous: .origin, entries: entries(from: 1, [1, 1, 1, 1, 1]), commit: 1)])
         harness.receive(3, 1, .appendAccepted(matched: 5))
-        #expect(harness.core.committed == 1, "member 2 lost its log, so only two of five have the entries")
+        #expect(harness.core.durablyCommitted == 1, "member 2 lost its log, so only two of five have the entries")
         harness.receive(4, 1, .appendAccepted(matched: 5))
-        #expect(harness.core.committed == 5)
+        #expect(harness.core.durablyCommitted == 5)
     }
 
     @Test("An acknowledgement past the last index is ignored")
@@ -205,7 +205,7 @@ struct LeaderTests {
         for matched in [7, UInt64.max] { harness.receive(3, 1, .appendAccepted(matched: Index(matched))) }
         harness.propose()
         harness.persist()
-        #expect(harness.core.committed == 1)
+        #expect(harness.core.durablyCommitted == 1)
     }
 
     @Test("An idle leader wakes up for its next heartbeat")
@@ -293,7 +293,7 @@ struct FollowerTests {
     func commitIndexIsCappedAtVerifiedMatch() {
         var harness = RaftHarness(term: 2, commit: 3, log: TermRuns(compacted: at(3, in: 1)), applied: 3)
         let output = harness.receive(2, 2, .heartbeat(round: 1, commit: 9))
-        #expect(output.committed == nil && harness.core.committed == 3)
+        #expect(output.committed == nil && harness.core.durablyCommitted == 3)
         #expect(
             output.send.map(\.body) == [.heartbeatReply(round: 1), .appendRejected(previous: 9, hint: at(3, in: 1))])
         harness.receive(2, 2, .append(previous: at(3, in: 1), entries: entries(from: 4, [2]), commit: 9))
@@ -302,19 +302,19 @@ struct FollowerTests {
         // indexes.
         var stale = RaftHarness(term: 2, commit: 3, log: log([1, 1], compacted: at(3, in: 1)), applied: 3)
         stale.receive(2, 2, .heartbeat(round: 1, commit: 9))
-        #expect(stale.core.committed == 3)
+        #expect(stale.core.durablyCommitted == 3)
         stale.receive(2, 2, .append(previous: at(3, in: 1), entries: [], commit: 9))
-        #expect(stale.core.committed == 3)
+        #expect(stale.core.durablyCommitted == 3)
         // The stored commit index is past the end of the log.
         let short = RaftHarness(term: 2, commit: 9, log: TermRuns(compacted: at(3, in: 1)), applied: 3)
-        #expect(short.core.committed == 3)
+        #expect(short.core.durablyCommitted == 3)
     }
 
     @Test("A heartbeat does not commit entries that the current leader has not confirmed")
     func heartbeatDoesNotCommitUnverifiedEntries() {
         var harness = RaftHarness(term: 2, commit: 1, log: log([1, 1, 1]))
         harness.receive(2, 3, .heartbeat(round: 1, commit: 3))
-        #expect(harness.core.committed == 1)
+        #expect(harness.core.durablyCommitted == 1)
     }
 
     @Test("Malformed messages do not cause a trap", arguments: 1...50 as ClosedRange<UInt64>)

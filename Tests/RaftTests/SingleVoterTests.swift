@@ -51,15 +51,17 @@ struct RestartTests {
     @Test("Term and vote are restored, and a term known only from the log has no vote")
     func restartRestoresTermAndVote() {
         let same = RaftHarness(term: 4, vote: 2, commit: 2, log: log([1, 1, 3, 4])).core
-        #expect(same.term == 4 && same.vote == 2 && same.role == .follower && same.durable == 4 && same.committed == 2)
+        #expect(
+            same.term == 4 && same.vote == 2 && same.role == .follower && same.durable == 4
+                && same.durablyCommitted == 2)
         let lagging = RaftHarness(term: 3, vote: 2, commit: 2, log: log([1, 1, 3, 4])).core
         #expect(lagging.term == 4 && lagging.vote == .none)
     }
 
     @Test("The restored commit index is at least the applied index and at most the last index")
     func restoredCommitIndexIsBetweenAppliedAndLast() {
-        #expect(RaftHarness(term: 1, commit: 0, log: log([1, 1, 1, 1, 1]), applied: 4).core.committed == 4)
-        #expect(RaftHarness(term: 1, commit: 50, log: log([1, 1, 1]), applied: 3).core.committed == 3)
+        #expect(RaftHarness(term: 1, commit: 0, log: log([1, 1, 1, 1, 1]), applied: 4).core.durablyCommitted == 4)
+        #expect(RaftHarness(term: 1, commit: 50, log: log([1, 1, 1]), applied: 3).core.durablyCommitted == 3)
     }
 
     @Test("Configuration changes are restored from the log, including those already applied")
@@ -81,11 +83,11 @@ struct SingleVoterWriteTests {
     func durableEntriesAreCommitted() {
         var harness = RaftHarness(voters: [1])
         harness.becomeLeader(with: [])
-        #expect(harness.core.committed == 1)
+        #expect(harness.core.durablyCommitted == 1)
         let first = harness.step(.proposed([nil, nil]))
         #expect(first.appended == 2...3)
         #expect(harness.step(.proposed([nil, nil])).appended == 4...5)
-        #expect(harness.core.committed == 1)
+        #expect(harness.core.durablyCommitted == 1)
         #expect(harness.persist().committed == 3)
         #expect(harness.persist().committed == 5)
     }
@@ -95,7 +97,7 @@ struct SingleVoterWriteTests {
         var harness = RaftHarness(voters: [1], term: 2, commit: 3, log: log([1, 1, 1, 2, 2]), applied: 3)
         harness.step(.campaign)
         #expect(harness.persist().committed == nil)
-        #expect(harness.core.committed == 3)
+        #expect(harness.core.durablyCommitted == 3)
         #expect(harness.persist().committed == 6)
     }
 

@@ -92,7 +92,8 @@ extension SmallCluster {
         }
         let state = members.map { member in
             let core = member.core
-            return "\(member.id): \(core.map { "\($0.role) \($0.term) \($0.committed)/\($0.last.index)" } ?? "down")"
+            return
+                "\(member.id): \(core.map { "\($0.role) \($0.term) \($0.durablyCommitted)/\($0.last.index)" } ?? "down")"
         }
         recordViolation("no progress: \(history.count) committed, \(before) before; \(openReads.count) reads; \(state)")
     }

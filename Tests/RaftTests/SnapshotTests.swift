@@ -33,7 +33,7 @@ struct SnapshotReceiverTests {
         #expect(harness.core.last == at(2, in: 1), "the old log stays in effect until the installation")
         let installed = harness.step(.snapshotInstalled(at(50, in: 3)))
         #expect(installed.send.map(\.body) == [.snapshotInstalled(at(50, in: 3))])
-        #expect(harness.core.last == at(50, in: 3) && harness.core.committed == 50 && harness.core.durable == 50)
+        #expect(harness.core.last == at(50, in: 3) && harness.core.durablyCommitted == 50 && harness.core.durable == 50)
         #expect(harness.core.configuration == five)
     }
 
@@ -89,7 +89,7 @@ struct SnapshotReceiverTests {
         harness.step(.tick, after: 5000)
         harness.step(.campaign)
         harness.receive(2, 3, .timeoutNow)
-        #expect(harness.core.role == .follower && harness.core.committed == 1)
+        #expect(harness.core.role == .follower && harness.core.durablyCommitted == 1)
     }
 
     @Test("Batches issued before an installation and completed after it do not advance the durable index")

@@ -130,7 +130,7 @@ struct Cluster {
             members: member.members, applied: member.applied, incarnation: member.incarnation, settings: settings)
         member.pendingWrites = []
         member.installing = nil
-        member.committed = max(core.committed, member.applied.index)
+        member.committed = max(core.durablyCommitted, member.applied.index)
         member.isUp = true
         members[slot] = member
         handle(slot, .started)

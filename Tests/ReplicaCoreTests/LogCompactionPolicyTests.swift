@@ -96,7 +96,7 @@ struct LogCompactionPolicyTests {
         for _ in 0..<200 {
             let effects: ReplicaEffects
             if Int.random(in: 0..<4, using: &generator) == 0 {
-                durable = UInt64.random(in: durable...harness.machine.core.committed.value, using: &generator)
+                durable = UInt64.random(in: durable...harness.machine.core.durablyCommitted.value, using: &generator)
                 effects = harness.handle(.stateDurable(Index(durable)))
             } else {
                 effects = harness.write(Int.random(in: 1...20, using: &generator))

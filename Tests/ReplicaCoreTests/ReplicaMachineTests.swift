@@ -22,9 +22,9 @@ struct ReplicaMachineTests {
         let second = try #require(elected.persist.first)
         #expect(second.entries == [LogEntry(index: 1, term: 1, payload: .empty)])
         #expect(second.ticket.number == first.ticket.number + 1)
-        #expect(harness.machine.core.committed == 0, "not on disk yet")
+        #expect(harness.machine.core.durablyCommitted == 0, "not on disk yet")
         _ = harness.handle(.persisted(second.ticket))
-        #expect(harness.machine.core.committed == 1)
+        #expect(harness.machine.core.durablyCommitted == 1)
     }
 
     @Test("Proposals get consecutive indexes, with one persist request per batch")
@@ -75,9 +75,9 @@ struct ReplicaMachineTests {
         let vote = try #require(harness.handle(.started).persist.first)
         #expect(vote.entries.isEmpty)
         let empty = try #require(harness.handle(.persisted(vote.ticket)).persist.first)
-        #expect(harness.machine.core.committed == 5)
+        #expect(harness.machine.core.durablyCommitted == 5)
         #expect(empty.entries.map(\.position) == [LogPosition(index: 10, term: 4)])
         _ = harness.handle(.persisted(empty.ticket))
-        #expect(harness.machine.core.committed == 10)
+        #expect(harness.machine.core.durablyCommitted == 10)
     }
 }

@@ -84,15 +84,15 @@ extension RaftCore {
         if termAndVote != submittedTermAndVote {
             ensurePersistBatch(&output)
             submittedTermAndVote = termAndVote
-            output.persist?.hardState = HardState(term: term, vote: vote, commit: committed)
+            output.persist?.hardState = HardState(term: term, vote: vote, commit: durablyCommitted)
         }
         if output.persist != nil {
             lastTicket += 1
             pendingPersists.append(PendingPersist(number: lastTicket, termAndVote: termAndVote, end: log.last.index))
         }
         let ready = min(commit, durable)
-        if ready > committed {
-            committed = ready
+        if ready > durablyCommitted {
+            durablyCommitted = ready
             output.committed = ready
         }
     }

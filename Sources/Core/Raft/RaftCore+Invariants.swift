@@ -3,9 +3,10 @@
 extension RaftCore {
     func checkInvariants() {
         precondition(
-            log.compacted.index <= committed && committed <= commit && commit <= log.last.index,
-            "raft: compacted <= committed <= commit <= last")
-        precondition(committed <= durable && durable <= log.last.index, "raft: committed <= durable <= last")
+            log.compacted.index <= durablyCommitted && durablyCommitted <= commit && commit <= log.last.index,
+            "raft: compacted <= durablyCommitted <= commit <= last")
+        precondition(
+            durablyCommitted <= durable && durable <= log.last.index, "raft: durablyCommitted <= durable <= last")
         precondition(
             commit <= leaderMatch && leaderMatch <= max(log.last.index, commit), "raft: commit <= leaderMatch <= last")
         precondition(log.last.term <= term, "raft: the last entry must not be from a future term")

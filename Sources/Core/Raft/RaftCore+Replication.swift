@@ -9,7 +9,7 @@ extension RaftCore {
 
     /// The highest index that is committed, locally durable and, on the leader, matched by every peer.
     package var replicated: Index {
-        let own = min(committed, durable)
+        let own = min(durablyCommitted, durable)
         return role == .leader ? peers.reduce(own) { min($0, $1.match) } : own
     }
 

@@ -101,7 +101,7 @@ extension RaftCore {
         changes.removeAll()
         configurations = [(position.index, offer.configuration)]
         commit = position.index
-        committed = position.index
+        durablyCommitted = position.index
         durable = position.index
         applied = max(applied, position.index)
         leaderMatch = position.index

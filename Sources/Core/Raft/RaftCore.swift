@@ -17,9 +17,9 @@ package struct RaftCore: Sendable {
     package internal(set) var vote: MemberID
     /// The leader of `term`, or `.none` if it is unknown.
     package internal(set) var leader = MemberID.none
-    /// The highest index that is both committed and locally durable. Invariant between steps: committed = min(commit,
+    /// The highest index that is both committed and locally durable. Invariant between steps: it is min(commit,
     /// durable).
-    package internal(set) var committed: Index
+    package internal(set) var durablyCommitted: Index
     /// The local disk matches `log` up to this index. Invariant: durable <= last.
     package internal(set) var durable: Index
     /// The highest index that the state machine has applied.
@@ -126,7 +126,7 @@ package struct RaftCore: Sendable {
         self.durableTermAndVote = submittedTermAndVote
         self.durable = log.last.index
         self.commit = max(min(max(hardState.commit, applied), log.last.index), log.compacted.index)
-        self.committed = commit
+        self.durablyCommitted = commit
         self.applied = applied
         self.leaderMatch = commit
         self.configurations = [(log.compacted.index, configuration)]
@@ -137,7 +137,7 @@ package struct RaftCore: Sendable {
         }
         forgetOldConfigurations()
         commitSecondVoter()
-        committed = commit
+        durablyCommitted = commit
         // A new process has no leader to wait for. If a leader exists, the pre-vote is rejected and a heartbeat arrives
         // soon.
         if settings.campaignsEarlyAtStart || isSingleVoter { fastRetryUntil = now + settings.electionMilliseconds }

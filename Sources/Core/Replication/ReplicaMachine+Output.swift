@@ -19,7 +19,7 @@ extension ReplicaMachine {
         for message in output.send { send(message, into: &effects) }
         if let index = output.committed {
             effects.committed = index
-            cache.trim(upTo: min(core.committed, core.durable))
+            cache.trim(upTo: min(core.durablyCommitted, core.durable))
         }
         for read in output.readsReleased {
             reads.confirm(read.context, index: read.index)

@@ -150,10 +150,10 @@ package struct ReplicaMachine: Sendable {
         leadershipChecks.settle(committed: core.commit, isLeading: core.role == .leader, into: &effects)
         let pinned = policy.pinnedFor
         let matched = pinned.isEmpty ? [:] : core.matched(of: pinned)
-        if let target = policy.nextCompaction(committed: core.committed, at: now, matched: matched) {
+        if let target = policy.nextCompaction(committed: core.durablyCommitted, at: now, matched: matched) {
             effects.compactLog = target
         }
-        if policy.wantsDurableState(committed: core.committed) { effects.makeStateDurable = true }
+        if policy.wantsDurableState(committed: core.durablyCommitted) { effects.makeStateDurable = true }
     }
 
     /// An outvoted member behaves like one that cannot persist applied state. It votes and acknowledges entries, so the

@@ -48,7 +48,7 @@ package final class RaftNode {
     /// The entries up to this index are durable on a quorum, which need not include this member.
     var committed: Index { machine.core.commit }
     /// The entries up to this index are committed, and durable in the local log.
-    var durablyCommitted: Index { machine.core.committed }
+    var durablyCommitted: Index { machine.core.durablyCommitted }
     var configuration: Configuration { machine.core.configuration }
     /// Whether this member is the only voter.
     package var isSingleVoter: Bool { machine.isSingleVoter }

@@ -88,7 +88,7 @@ extension World {
         if settings.keepsLearner, !isCalm { return }
         guard let learner = members.first(where: { $0.isLearner && !$0.isRemoved }), let leader,
             let member = hosts[hostIndex(of: learner.id)].member,
-            member.stateMachine.applied.index.value + 50 > leader.machine.core.committed.value
+            member.stateMachine.applied.index.value + 50 > leader.machine.core.durablyCommitted.value
         else { return }
         request("promote \(learner.id)") { $0.promote(member: learner.id.value) { _ in } }
     }

@@ -256,7 +256,7 @@ extension World {
             guard let member = host.member else { return "\(host.id) \(host.isGone ? "gone" : "down")" }
             let core = member.machine.core
             return
-                "\(host.id) \(core.role) term \(core.term) last \(core.last.index) committed \(core.committed) applied "
+                "\(host.id) \(core.role) term \(core.term) last \(core.last.index) committed \(core.durablyCommitted) applied "
                 + "\(member.stateMachine.applied.index)"
         }
         return "\(leading); served \(servedInCalm); operator \(faults.toReplace) \(faults.toRemove) \(faults.toAdd); "
