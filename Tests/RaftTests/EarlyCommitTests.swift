@@ -33,7 +33,7 @@ struct EarlyCommitTests {
         harness.propose()
         let output = harness.persist()
         #expect(output.send.map(\.to) == [2, 3] && output.sent(to: 2) == [.announcement(round: 0, durable: 2)])
-        #expect(harness.core.commit == 1)
+        #expect(harness.core.committed == 1)
     }
 
     @Test(arguments: [[1, 2], [1, 2, 3, 4], [1, 2, 3, 4, 5]] as [[MemberID]])
@@ -150,7 +150,7 @@ struct EarlyCommitTests {
         var harness = RaftHarness(term: 1, commit: 1, log: log([1]))
         harness.receive(2, 1, .append(previous: at(1, in: 1), entries: entries(from: 2, [1, 1]), commit: 1))
         let output = harness.receive(2, 1, .announcement(round: 4, durable: 2))
-        #expect(harness.core.commit == 1 && output.sent(to: 2) == [.announcementReply(round: 4, durable: 1)])
+        #expect(harness.core.committed == 1 && output.sent(to: 2) == [.announcementReply(round: 4, durable: 1)])
         #expect(harness.persist().committed == 2)
         #expect(harness.receive(2, 1, .announcement(round: 0, durable: 9)).committed == 3)
     }
@@ -158,7 +158,7 @@ struct EarlyCommitTests {
     @Test func followerDoesNotCommitEntriesThatMayDifferFromTheLeaders() {
         var harness = RaftHarness(term: 2, commit: 1, log: log([1, 1, 1]))
         harness.receive(2, 2, .announcement(round: 0, durable: 3))
-        #expect(harness.core.commit == 1)
+        #expect(harness.core.committed == 1)
     }
 
     @Test func announcementEndsWithItsTerm() {
@@ -167,6 +167,6 @@ struct EarlyCommitTests {
         harness.receive(3, 2, .append(previous: at(1, in: 1), entries: entries(from: 2, [2]), commit: 1))
         harness.persistAll()
         harness.receive(2, 1, .announcement(round: 0, durable: 2))
-        #expect(harness.core.durable == 2 && harness.core.commit == 1)
+        #expect(harness.core.durable == 2 && harness.core.committed == 1)
     }
 }

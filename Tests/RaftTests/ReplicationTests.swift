@@ -149,7 +149,7 @@ struct LeaderTests {
         var harness = RaftHarness(term: 1)
         harness.receive(2, 1, .heartbeat(round: 0, commit: 2))
         let output = harness.receive(2, 1, .append(previous: .origin, entries: entries(from: 1, [1, 1, 1]), commit: 0))
-        #expect(harness.core.commit == 2 && harness.core.durablyCommitted == 0 && output.send.isEmpty)
+        #expect(harness.core.committed == 2 && harness.core.durablyCommitted == 0 && output.send.isEmpty)
     }
 
     @Test("A rejected pipelined append shrinks the window to one message, and acknowledgements grow it again")

@@ -38,7 +38,7 @@ extension RaftCore {
 
     /// Removes all entries from `index` on, and adds the truncation to the persist batch.
     mutating func truncate(from index: Index, into output: inout CoreOutput) {
-        precondition(index > commit, "raft: cannot truncate committed entries")
+        precondition(index > committed, "raft: cannot truncate committed entries")
         log.truncate(from: index)
         ensurePersistBatch(&output)
         output.persist?.truncateFrom = index
@@ -90,7 +90,7 @@ extension RaftCore {
             lastTicket += 1
             pendingPersists.append(PendingPersist(number: lastTicket, termAndVote: termAndVote, end: log.last.index))
         }
-        let ready = min(commit, durable)
+        let ready = min(committed, durable)
         if ready > durablyCommitted {
             durablyCommitted = ready
             output.committed = ready

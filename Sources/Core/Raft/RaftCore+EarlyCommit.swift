@@ -17,7 +17,7 @@ extension RaftCore {
     // MARK: Leader
 
     /// Covers every entry that any member may have applied.
-    var readIndex: Index { max(commit, announcements.index) }
+    var readIndex: Index { max(committed, announcements.index) }
 
     /// Makes this leader the first member to know that the entries of its present log are committed.
     package mutating func forbidEarlyCommitOfLog() { announcements.barrier = log.last.index }
@@ -25,13 +25,13 @@ extension RaftCore {
     /// Announces the durable index if it has advanced. Called at the end of each step.
     mutating func announceDurableIndex(into output: inout CoreOutput) {
         guard durable > readIndex, mayAnnounce else { return }
-        if announcements.index <= commit { announcements.waitingSince = now }
+        if announcements.index <= committed { announcements.waitingSince = now }
         announcements.index = durable
         sendAnnouncement(round: 0, into: &output)
     }
 
     private var mayAnnounce: Bool {
-        commit >= max(firstIndexOfTerm, announcements.barrier) && configurations.count == 1
+        committed >= max(firstIndexOfTerm, announcements.barrier) && configurations.count == 1
             && configuration.voters.count == 3 && configuration.voters.contains(id)
             && peers.allSatisfy { earlyCommitPeers.contains($0.id) && (!$0.isVoter || keepsUp($0)) }
     }
@@ -57,11 +57,11 @@ extension RaftCore {
 
     /// Whether announced entries have waited so long that reads should try to do without them.
     var isAnnouncementOverdue: Bool {
-        announcements.index > commit && now >= announcements.waitingSince + 2 * settings.heartbeatMilliseconds
+        announcements.index > committed && now >= announcements.waitingSince + 2 * settings.heartbeatMilliseconds
     }
 
     mutating func handleAnnouncementReply(_ member: MemberID, round replyRound: UInt64, durable peerDurable: Index) {
-        guard let slot = markActive(member), replyRound <= round, peerDurable <= commit else { return }
+        guard let slot = markActive(member), replyRound <= round, peerDurable <= committed else { return }
         peers[slot].roundWithoutEarlyCommit = max(peers[slot].roundWithoutEarlyCommit, replyRound)
     }
 
@@ -71,8 +71,8 @@ extension RaftCore {
         let clearedRound = peers.filter(mayCommitEarly).map(\.roundWithoutEarlyCommit).min() ?? 0
         var count = 0
         for held in announcements.heldReads {
-            if held.index <= commit || held.round <= clearedRound {
-                answer(held.read, with: commit, into: &output)
+            if held.index <= committed || held.round <= clearedRound {
+                answer(held.read, with: committed, into: &output)
             } else if now >= held.read.deadline {
                 expire(held.read, into: &output)
             } else {

@@ -88,7 +88,7 @@ extension RaftCore {
         guard newLeader != leader else { return }
         forgetLeader(into: &output)
         leader = newLeader
-        leaderMatch = commit
+        leaderMatch = committed
     }
 
     /// Forgets the current leader and fails the reads that were forwarded to it.
@@ -96,7 +96,7 @@ extension RaftCore {
         guard role != .leader else { return }
         failForwardedReads(into: &output)
         leader = .none
-        leaderMatch = commit
+        leaderMatch = committed
         reportedCommit = 0
         leaderDurable = 0
     }
@@ -122,10 +122,10 @@ extension RaftCore {
         let end = Index(previous.index.value + UInt64(entries.count))
         // Logs are identical up to the commit index, so that part needs no comparison. Some of it may already be
         // compacted.
-        guard end > commit else { return acceptAppend(upTo: commit, leaderCommit: leaderCommit, into: &output) }
+        guard end > committed else { return acceptAppend(upTo: committed, leaderCommit: leaderCommit, into: &output) }
         var offset = 0
-        if previous.index < commit {
-            offset = Int(commit.value - previous.index.value)
+        if previous.index < committed {
+            offset = Int(committed.value - previous.index.value)
         } else if !log.contains(previous) {
             let hint = log.lastPosition(upTo: previous.index, termAtMost: previous.term)
             return send(.appendRejected(previous: previous.index, hint: hint), to: leader, into: &output)
@@ -134,7 +134,7 @@ extension RaftCore {
         if offset < entries.count {
             let first = entries[offset].position.index
             // Ignore an append that a correct leader would never send.
-            guard first > commit, entries[offset].position.term >= (log.term(at: first.previous) ?? term)
+            guard first > committed, entries[offset].position.term >= (log.term(at: first.previous) ?? term)
             else {
                 return
             }
@@ -198,10 +198,10 @@ extension RaftCore {
     }
 
     mutating func advanceCommit(to index: Index) {
-        guard index > commit else { return }
-        commit = index
+        guard index > committed else { return }
+        committed = index
         announcements.waitingSince = now
-        leaderMatch = max(leaderMatch, commit)
+        leaderMatch = max(leaderMatch, committed)
         forgetOldConfigurations()
     }
 }

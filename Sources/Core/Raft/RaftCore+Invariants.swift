@@ -3,12 +3,12 @@
 extension RaftCore {
     func checkInvariants() {
         precondition(
-            log.compacted.index <= durablyCommitted && durablyCommitted <= commit && commit <= log.last.index,
-            "raft: compacted <= durablyCommitted <= commit <= last")
+            log.compacted.index <= durablyCommitted && durablyCommitted <= committed && committed <= log.last.index,
+            "raft: compacted <= durablyCommitted <= committed <= last")
         precondition(
             durablyCommitted <= durable && durable <= log.last.index, "raft: durablyCommitted <= durable <= last")
         precondition(
-            commit <= leaderMatch && leaderMatch <= max(log.last.index, commit), "raft: commit <= leaderMatch <= last")
+            committed <= leaderMatch && leaderMatch <= max(log.last.index, committed), "raft: committed <= leaderMatch <= last")
         precondition(log.last.term <= term, "raft: the last entry must not be from a future term")
         precondition(
             durableTermAndVote.term <= submittedTermAndVote.term && submittedTermAndVote == termAndVote,
@@ -27,7 +27,7 @@ extension RaftCore {
 
     /// Linear-time checks, run in unoptimized builds only.
     private func checkExpensiveInvariants() -> Bool {
-        precondition(configurations[0].index <= commit, "raft: the first configuration must be committed")
+        precondition(configurations[0].index <= committed, "raft: the first configuration must be committed")
         var slot = 1
         while slot < configurations.count {
             precondition(

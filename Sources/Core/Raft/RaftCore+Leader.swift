@@ -102,7 +102,7 @@ extension RaftCore {
     mutating func sendHeartbeats(into output: inout CoreOutput) {
         round += 1
         for slot in peers.indices {
-            let peerCommit = min(peers[slot].match, commit)
+            let peerCommit = min(peers[slot].match, committed)
             peers[slot].sentCommit = max(peers[slot].sentCommit, peerCommit)
             send(.heartbeat(round: round, commit: peerCommit), to: peers[slot].id, into: &output)
         }
@@ -151,7 +151,7 @@ extension RaftCore {
     mutating func finishLeaderStep(into output: inout CoreOutput) {
         for slot in peers.indices {
             let peerCommit = min(
-                peers[slot].state == .replicate ? peers[slot].next.previous : peers[slot].match, commit)
+                peers[slot].state == .replicate ? peers[slot].next.previous : peers[slot].match, committed)
             guard peerCommit > peers[slot].sentCommit else { continue }
             peers[slot].sentCommit = peerCommit
             send(.heartbeat(round: 0, commit: peerCommit), to: peers[slot].id, into: &output)

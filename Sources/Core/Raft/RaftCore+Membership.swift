@@ -6,7 +6,7 @@ extension RaftCore {
     /// change from the same committed configuration, and the resulting quorums might not overlap (Ongaro, raft-dev,
     /// July 2015).
     func mayChange(by change: ConfigurationChange) -> Bool {
-        commit >= firstIndexOfTerm && configurations.count == 1 && !configuration.applying(change).voters.isEmpty
+        committed >= firstIndexOfTerm && configurations.count == 1 && !configuration.applying(change).voters.isEmpty
     }
 
     mutating func applyChange(_ change: ConfigurationChange, at index: Index) {
@@ -29,7 +29,7 @@ extension RaftCore {
     /// Discards configurations that a committed one has replaced, since they can never be restored.
     mutating func forgetOldConfigurations() {
         var old = 0
-        while old + 1 < configurations.count, configurations[old + 1].index <= commit { old += 1 }
+        while old + 1 < configurations.count, configurations[old + 1].index <= committed { old += 1 }
         if old > 0 { configurations.removeFirst(old) }
     }
 
@@ -49,7 +49,7 @@ extension RaftCore {
     /// - Precondition: all entries up to `index` are applied.
     mutating func compactLog(to index: Index) {
         handleApplied(index)
-        precondition(min(commit, durable) >= index, "raft: cannot compact entries that are not applied")
+        precondition(min(committed, durable) >= index, "raft: cannot compact entries that are not applied")
         log.compact(to: index)
         var old = 0
         while old < changes.count, changes[old].index <= log.compacted.index { old += 1 }
@@ -86,7 +86,7 @@ extension RaftCore {
 
     mutating func dropRemovedPeers() {
         peers.removeAll { peer in
-            guard let removal = peer.removal, commit >= removal.index else { return false }
+            guard let removal = peer.removal, committed >= removal.index else { return false }
             return peer.sentCommit >= removal.index || now >= removal.deadline
         }
     }

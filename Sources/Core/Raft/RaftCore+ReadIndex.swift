@@ -68,7 +68,7 @@ extension RaftCore {
     // MARK: Leader
 
     /// A leader knows what is committed only after it has committed an entry of its own term.
-    private var knowsReadIndex: Bool { role == .leader && commit >= firstIndexOfTerm }
+    private var knowsReadIndex: Bool { role == .leader && committed >= firstIndexOfTerm }
 
     /// Whether this member, `other`, and the peers that have answered this round or a later one include a quorum.
     private func isTermConfirmed(since firstRound: UInt64, alsoBy other: MemberID) -> Bool {

@@ -50,11 +50,11 @@ extension RaftCore {
             guard let previous = log.term(at: peer.next.previous) else { return requestSnapshot(slot, into: &output) }
             fill(&batch, from: peer.next, count: count)
             let body = Message.Body.append(
-                previous: LogPosition(index: peer.next.previous, term: previous), entries: batch.entries, commit: commit
+                previous: LogPosition(index: peer.next.previous, term: previous), entries: batch.entries, commit: committed
             )
             send(body, to: peer.id, into: &output)
             let end = Index(peer.next.value - 1 + UInt64(count))
-            peers[slot].sentCommit = max(peer.sentCommit, min(commit, end))
+            peers[slot].sentCommit = max(peer.sentCommit, min(committed, end))
             peers[slot].lastProgress = now
             peers[slot].lastSent = now
             if peer.state == .probe {

@@ -80,7 +80,7 @@ extension RaftCore {
             output.dropSnapshot = position
             return
         }
-        if position.index > commit, !log.contains(position) {
+        if position.index > committed, !log.contains(position) {
             installing = (position, offer.configuration)
             output.installSnapshot = position
             return
@@ -90,7 +90,7 @@ extension RaftCore {
         leaderMatch = max(leaderMatch, position.index)
         advanceCommit(to: position.index)
         guard leader != .none else { return }
-        sendWhenDurable(.appendAccepted(matched: commit), to: leader, isDurable: commit <= durable, into: &output)
+        sendWhenDurable(.appendAccepted(matched: committed), to: leader, isDurable: committed <= durable, into: &output)
     }
 
     /// The snapshot is acknowledged to the leader only now, because state held in memory would not survive a crash.
@@ -100,7 +100,7 @@ extension RaftCore {
         log = TermRuns(compacted: position)
         changes.removeAll()
         configurations = [(position.index, offer.configuration)]
-        commit = position.index
+        committed = position.index
         durablyCommitted = position.index
         durable = position.index
         applied = max(applied, position.index)

@@ -17,7 +17,7 @@ package struct RaftCore: Sendable {
     package internal(set) var vote: MemberID
     /// The leader of `term`, or `.none` if it is unknown.
     package internal(set) var leader = MemberID.none
-    /// The highest index that is both committed and locally durable. Invariant between steps: it is min(commit,
+    /// The highest index that is both committed and locally durable. Invariant between steps: it is min(committed,
     /// durable).
     package internal(set) var durablyCommitted: Index
     /// The local disk matches `log` up to this index. Invariant: durable <= last.
@@ -27,8 +27,8 @@ package struct RaftCore: Sendable {
     package internal(set) var log: TermRuns
 
     /// The highest index known to be committed in the cluster. The local disk may lag it (thesis §10.2.1). Invariant:
-    /// commit <= last.
-    package internal(set) var commit: Index
+    /// committed <= last.
+    package internal(set) var committed: Index
     var now: UInt64
     var generator: SplitMix64
 
@@ -125,10 +125,10 @@ package struct RaftCore: Sendable {
         self.submittedTermAndVote = TermAndVote(term: term, vote: vote)
         self.durableTermAndVote = submittedTermAndVote
         self.durable = log.last.index
-        self.commit = max(min(max(hardState.commit, applied), log.last.index), log.compacted.index)
-        self.durablyCommitted = commit
+        self.committed = max(min(max(hardState.commit, applied), log.last.index), log.compacted.index)
+        self.durablyCommitted = committed
         self.applied = applied
-        self.leaderMatch = commit
+        self.leaderMatch = committed
         self.configurations = [(log.compacted.index, configuration)]
         self.changes = []
         self.lastReadNumber = generator.next()
@@ -137,7 +137,7 @@ package struct RaftCore: Sendable {
         }
         forgetOldConfigurations()
         commitSecondVoter()
-        durablyCommitted = commit
+        durablyCommitted = committed
         // A new process has no leader to wait for. If a leader exists, the pre-vote is rejected and a heartbeat arrives
         // soon.
         if settings.campaignsEarlyAtStart || isSingleVoter { fastRetryUntil = now + settings.electionMilliseconds }

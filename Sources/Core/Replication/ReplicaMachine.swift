@@ -143,11 +143,11 @@ package struct ReplicaMachine: Sendable {
     /// Advances the reads, proposals and compaction that the last event may have unblocked.
     private mutating func advancePendingWork(into effects: inout ReplicaEffects) {
         if core.role != .leader { stopLeading() }
-        reads.repeatReads(beyond: core.commit, at: now, interval: core.settings.heartbeatMilliseconds)
+        reads.repeatReads(beyond: core.committed, at: now, interval: core.settings.heartbeatMilliseconds)
         for number in reads.drainFailed() { step(.readRequested(context: number), into: &effects) }
         proposePending(into: &effects)
         reads.release(applied: applied.index, into: &effects.readsReleased)
-        leadershipChecks.settle(committed: core.commit, isLeading: core.role == .leader, into: &effects)
+        leadershipChecks.settle(committed: core.committed, isLeading: core.role == .leader, into: &effects)
         let pinned = policy.pinnedFor
         let matched = pinned.isEmpty ? [:] : core.matched(of: pinned)
         if let target = policy.nextCompaction(committed: core.durablyCommitted, at: now, matched: matched) {

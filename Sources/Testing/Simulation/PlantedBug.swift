@@ -74,7 +74,7 @@ package enum PlantedBug: CaseIterable, Sendable {
         guard self == .readIgnoresEarlyCommits, case .readIndexReply(let context, let index?) = message.body else {
             return nil
         }
-        return message.with(.readIndexReply(context: context, index: min(index, member.machine.core.commit)))
+        return message.with(.readIndexReply(context: context, index: min(index, member.machine.core.committed)))
     }
 
     /// Returns the messages that the replica gets instead, or nil if the bug leaves this one alone.
@@ -84,10 +84,10 @@ package enum PlantedBug: CaseIterable, Sendable {
         switch (self, message.body) {
         case (.learnerConfirms, .readIndex(let context)):
             let core = member.machine.core
-            guard core.role == .leader, core.term(at: core.commit) == core.term, message.term == core.term,
+            guard core.role == .leader, core.term(at: core.committed) == core.term, message.term == core.term,
                 core.configuration.learners.contains(message.from)
             else { return nil }
-            let body = Message.Body.readIndexReply(context: context, index: core.commit)
+            let body = Message.Body.readIndexReply(context: context, index: core.committed)
             let reply = Message(from: member.id, to: message.from, term: core.term, body: body)
             member.links.send(.raft(reply, payloads: []))
             return []

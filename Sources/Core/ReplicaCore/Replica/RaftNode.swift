@@ -46,7 +46,7 @@ package final class RaftNode {
     var leader: MemberID { machine.core.leader }
     var term: Term { machine.core.term }
     /// The entries up to this index are durable on a quorum, which need not include this member.
-    var committed: Index { machine.core.commit }
+    var committed: Index { machine.core.committed }
     /// The entries up to this index are committed, and durable in the local log.
     var durablyCommitted: Index { machine.core.durablyCommitted }
     var configuration: Configuration { machine.core.configuration }

@@ -132,7 +132,7 @@ final class SimulatedMember {
         role = machine.core.role
         term = machine.core.term
         let applied = machine.core.applied
-        let committed = machine.core.commit
+        let committed = machine.core.committed
         if committed > committedSeen {
             committedSeen = committed
             if let term = machine.core.term(at: committed) {
