@@ -122,7 +122,9 @@ extension RaftCore {
         let end = Index(previous.index.value + UInt64(entries.count))
         // Logs are identical up to the commit index, so that part needs no comparison. Some of it may already be
         // compacted.
-        guard end > committed else { return acceptAppend(upTo: committed, leaderCommit: leaderCommit, into: &output) }
+        guard end > committed else {
+            return acceptAppend(upTo: committed, leaderCommit: leaderCommit, into: &output)
+        }
         var offset = 0
         if previous.index < committed {
             offset = Int(committed.value - previous.index.value)

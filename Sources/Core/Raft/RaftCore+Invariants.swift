@@ -3,12 +3,14 @@
 extension RaftCore {
     func checkInvariants() {
         precondition(
-            log.compacted.index <= durablyCommitted && durablyCommitted <= committed && committed <= log.last.index,
+            log.compacted.index <= durablyCommitted && durablyCommitted <= committed
+                && committed <= log.last.index,
             "raft: compacted <= durablyCommitted <= committed <= last")
         precondition(
             durablyCommitted <= durable && durable <= log.last.index, "raft: durablyCommitted <= durable <= last")
         precondition(
-            committed <= leaderMatch && leaderMatch <= max(log.last.index, committed), "raft: committed <= leaderMatch <= last")
+            committed <= leaderMatch && leaderMatch <= max(log.last.index, committed),
+            "raft: committed <= leaderMatch <= last")
         precondition(log.last.term <= term, "raft: the last entry must not be from a future term")
         precondition(
             durableTermAndVote.term <= submittedTermAndVote.term && submittedTermAndVote == termAndVote,

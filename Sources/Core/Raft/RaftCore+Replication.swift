@@ -50,7 +50,8 @@ extension RaftCore {
             guard let previous = log.term(at: peer.next.previous) else { return requestSnapshot(slot, into: &output) }
             fill(&batch, from: peer.next, count: count)
             let body = Message.Body.append(
-                previous: LogPosition(index: peer.next.previous, term: previous), entries: batch.entries, commit: committed
+                previous: LogPosition(index: peer.next.previous, term: previous), entries: batch.entries,
+                commit: committed
             )
             send(body, to: peer.id, into: &output)
             let end = Index(peer.next.value - 1 + UInt64(count))

@@ -90,7 +90,8 @@ extension RaftCore {
         leaderMatch = max(leaderMatch, position.index)
         advanceCommit(to: position.index)
         guard leader != .none else { return }
-        sendWhenDurable(.appendAccepted(matched: committed), to: leader, isDurable: committed <= durable, into: &output)
+        sendWhenDurable(
+            .appendAccepted(matched: committed), to: leader, isDurable: committed <= durable, into: &output)
     }
 
     /// The snapshot is acknowledged to the leader only now, because state held in memory would not survive a crash.

@@ -14,7 +14,7 @@ package struct HistorySettings: Equatable, Sendable {
     /// Takes the place of `archiveCommand`.
     package var archiveRemote: String?
     /// Whether `--initial-restore` names `archiveRemote`.
-    package var returnsFromRemote = false
+    package var restoresAutomatically = false
     package var archiveInterval = 60 * second
     /// 0 keeps everything in `archiveDirectory`.
     package var archiveRetention: Int64 = 0

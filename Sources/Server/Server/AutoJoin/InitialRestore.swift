@@ -4,7 +4,7 @@ import Recovery
 import ReplicaRuntime
 import StorageFiles
 
-/// `--initial-restore`: gives the founder of a cluster the data of a backup, an etcd snapshot or an archive.
+/// `--initial-restore`: gives the member that bootstraps a cluster the data of a backup, an etcd snapshot or an archive.
 enum InitialRestore {
     /// The lowest revision of a cluster that is restored at this time: 50,000 for each second since the start of 2026.
     ///
@@ -39,7 +39,7 @@ enum InitialRestore {
         let archived = configuration.history.archiveDirectory.flatMap { Archive($0, source: files) }.map {
             TimelineEnds(of: $0)
         }
-        let member = founder(configuration, minRevision: archived?.safeRevision ?? 0)
+        let member = firstMember(configuration, minRevision: archived?.safeRevision ?? 0)
         var notices = archived?.notices ?? []
         if FileOperations.isDirectory(source) {
             if let timelines = Archive(source)?.directories, timelines.count > 1 {
@@ -68,7 +68,7 @@ enum InitialRestore {
     }
 
     /// The only member of the new cluster, which the others join.
-    static func founder(_ configuration: ServerConfiguration, minRevision: UInt64) -> Restore {
+    static func firstMember(_ configuration: ServerConfiguration, minRevision: UInt64) -> Restore {
         var member = Restore(
             name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
             token: Restore.randomToken(), indexBump: TimelineEnds.bumpStep)
@@ -89,7 +89,7 @@ enum InitialRestore {
     /// Moves the restored member into the open directory, and opens that again.
     static func install(in directory: DataDirectory) throws(StorageError) {
         let work = workDirectory(in: directory)
-        try FoundingStage.provisional.record(in: work)
+        try BootstrapStage.provisional.record(in: work)
         try FileOperations.removeTree(directory.member)
         directory.unlock()
         Failpoint.hit("auto-join.restored")

@@ -8,16 +8,16 @@ import ReplicaCore
 import ReplicaRuntime
 import StorageFiles
 
-/// `/etclite/join` on the peer port of a running member with `--auto-join`. On the leader, it admits newcomers.
+/// `/etclite/join` on the peer port of a running member with `--auto-join`. On the leader, it admits joining members.
 ///
 /// The port's TLS settings authenticate the caller. Confined to the event loop. See docs/architecture/auto-join.md.
 final class JoinEndpoint: HTTPResponder {
     /// The stage that this member has recorded.
-    var stage: FoundingStage
+    var stage: BootstrapStage
     /// See `JoinStatus.ifEmpty`.
-    var ifEmpty: NewcomerFlags?
+    var ifEmpty: JoinFlags?
     private let replica: ReplicaService
-    private let listed: ListedMembers
+    private let listed: InitialMembers
     private let client: PeerClient
     private let next: any HTTPResponder
     private let log = Logger(label: "auto-join")
@@ -26,7 +26,7 @@ final class JoinEndpoint: HTTPResponder {
     private static let maxRequestBytes = 4096
 
     init(
-        _ replica: ReplicaService, listed: ListedMembers, stage: FoundingStage, client: PeerClient,
+        _ replica: ReplicaService, listed: InitialMembers, stage: BootstrapStage, client: PeerClient,
         next: any HTTPResponder
     ) {
         self.replica = replica
@@ -50,7 +50,7 @@ final class JoinEndpoint: HTTPResponder {
         }
         isAdmitting = true
         // Chosen before the call, so that the member of a later attempt cannot be taken for the lost one.
-        let lost = replica.members.first { ListedMembers.overlap($0.peerURLs, join.peerURLs) }
+        let lost = replica.members.first { InitialMembers.overlap($0.peerURLs, join.peerURLs) }
         replica.loop.makeFutureWithTask { [client] in
             for url in join.peerURLs {
                 guard try await client.joinStatus(at: url).attempt == join.attempt else {
@@ -132,10 +132,10 @@ final class JoinEndpoint: HTTPResponder {
 }
 
 extension ReplicaService {
-    /// An empty member asks only those of its `--initial-cluster` before it founds a cluster.
-    func warnOfMembers(missingFrom listed: ListedMembers) {
+    /// An empty member asks only those of its `--initial-cluster` before it bootstraps a cluster.
+    func warnOfMembers(missingFrom listed: InitialMembers) {
         let listedURLs = Array(listed.peerURLs.values.joined())
-        let unlisted = members.map(\.peerURLs).filter { !ListedMembers.overlap($0, listedURLs) }
+        let unlisted = members.map(\.peerURLs).filter { !InitialMembers.overlap($0, listedURLs) }
         guard !unlisted.isEmpty else { return }
         let urls = unlisted.joined().joined(separator: ", ")
         Logger(label: "auto-join").warning(

@@ -22,7 +22,7 @@ struct JoinStatus: Codable, Equatable, Sendable {
     var cluster: UInt64?
     var isLeader = false
     /// Of a member with data, unless it runs 1.1: its stage, and the members to which it has no connection.
-    var stage: FoundingStage?
+    var stage: BootstrapStage?
     var unreachable: [RunningCluster.Member]?
     /// Of an empty member: its `--initial-cluster`, and the number of its request for admission, if one is in progress.
     var initialCluster: [String] = []
@@ -34,13 +34,13 @@ struct JoinStatus: Codable, Equatable, Sendable {
     /// Of an empty member, unless it runs 1.1: whether it has `--initial-root-password-file`.
     var hasRootPassword: Bool?
     /// Of a member with data, from 1.3 on: the flags with which it would start if it were empty.
-    var ifEmpty: NewcomerFlags?
+    var ifEmpty: JoinFlags?
 }
 
-/// The flags on which `Newcomer.decide` depends.
-struct NewcomerFlags: Codable, Equatable, Sendable {
-    let listed: ListedMembers
-    let mayFound: Bool
+/// The flags on which `JoiningMember.decide` depends.
+struct JoinFlags: Codable, Equatable, Sendable {
+    let listed: InitialMembers
+    let mayBootstrap: Bool
     /// `--initial-restore`; empty for none.
     let restorePath: String
     /// The same, if it names `--archive-remote`.
@@ -48,6 +48,11 @@ struct NewcomerFlags: Codable, Equatable, Sendable {
     let hasRootPassword: Bool
     /// Whether the checks of an empty member's start would fail.
     var isRejected = false
+
+    private enum CodingKeys: String, CodingKey {
+        case listed, restorePath, remote, hasRootPassword, isRejected
+        case mayBootstrap = "mayFound"
+    }
 }
 
 /// The body of `POST /etclite/join`.
@@ -60,7 +65,7 @@ struct JoinRequest: Codable, Sendable {
     let token: String?
     let peerURLs: [String]
     let attempt: UInt64
-    /// The latest `FormatVersion` that the newcomer supports.
+    /// The latest `FormatVersion` that the joining member supports.
     let format: Int
 }
 
@@ -70,7 +75,7 @@ struct JoinGrant: Codable, Sendable {
     let member: UInt64
     let members: [RunningCluster.Member]
     /// The leader's stage, in which the new member begins; nil from a leader of 1.1, whose cluster is established.
-    let stage: FoundingStage?
+    let stage: BootstrapStage?
 }
 
 extension PeerClient {

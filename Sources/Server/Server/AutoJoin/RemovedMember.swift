@@ -8,7 +8,7 @@ struct RemovedMember: Sendable {
         case wait
     }
 
-    let listed: ListedMembers
+    let listed: InitialMembers
     let cluster: UInt64
     let id: UInt64
 
@@ -23,12 +23,12 @@ struct RemovedMember: Sendable {
         }
     }
 
-    func decide(_ answers: [ListedMembers.Answer]) -> Decision {
+    func decide(_ answers: [InitialMembers.Answer]) -> Decision {
         let fellows = answers.compactMap(\.status).filter { $0.cluster == cluster }
         // A member that has not applied the removal yet still lists this one.
         let listsSuccessor = { (status: JoinStatus) in
             (status.unreachable ?? []).contains {
-                $0.id != id && ListedMembers.overlap($0.peerURLs, listed.own.peerURLs)
+                $0.id != id && InitialMembers.overlap($0.peerURLs, listed.own.peerURLs)
             }
         }
         if let leader = fellows.first(where: \.isLeader) {

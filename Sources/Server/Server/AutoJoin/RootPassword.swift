@@ -6,7 +6,7 @@ import ReplicaCore
 import ReplicaRuntime
 import StorageFiles
 
-/// `--initial-root-password-file`: turns v3 authentication on in a cluster that is being founded. See
+/// `--initial-root-password-file`: turns v3 authentication on in a cluster that is being bootstrapped. See
 /// docs/architecture/auto-join.md#the-root-password.
 struct RootPassword: Sendable {
     /// Has a new salt, so no stored user has it yet.
@@ -19,7 +19,7 @@ struct RootPassword: Sendable {
     static func read(_ configuration: ServerConfiguration, for directory: DataDirectory, cost: Int)
         throws(StartupError) -> RootPassword?
     {
-        guard FoundingStage(of: directory) == .provisional, let password = try text(configuration) else { return nil }
+        guard BootstrapStage(of: directory) == .provisional, let password = try text(configuration) else { return nil }
         guard let hash = PasswordHash(cost: cost).make(password) else { throw unusable(configuration.rootPasswordFile) }
         return RootPassword(hash: hash)
     }

@@ -16,7 +16,7 @@ package struct BootstrapCluster: Equatable, Sendable {
     /// Whether `members` belong to a running cluster to which this member was added.
     package var isJoining = false
     /// Only `--auto-join` begins in another stage.
-    var stage = FoundingStage.established
+    var stage = BootstrapStage.established
 }
 
 extension ServerConfiguration {

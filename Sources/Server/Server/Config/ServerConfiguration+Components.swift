@@ -81,7 +81,7 @@ extension ServerConfiguration {
         history.archiveDirectory = settings.given("archive-dir")
         history.archiveCommand = settings.given("archive-command")
         history.archiveRemote = settings.given("archive-remote")
-        history.returnsFromRemote = history.archiveRemote == initialRestore
+        history.restoresAutomatically = history.archiveRemote == initialRestore
         history.archiveRetention = settings.duration("archive-retention")
         history.archiveInterval = settings.duration("archive-interval")
         return history

@@ -328,7 +328,7 @@ final class ServerLifecycle: @unchecked Sendable {
         if !isMember {
             // Before the cluster is asked to add this member.
             try directory.requireNoRemains()
-            let archive = RemoteReturn(configuration, in: directory)
+            let archive = AutomaticRestore(configuration, in: directory)
             if archive != nil { try configuration.verifyAutoJoinFlags() }
             let bootstrap = try resolveBootstrapCluster(archive: archive)
             if let archive {
@@ -388,7 +388,7 @@ final class ServerLifecycle: @unchecked Sendable {
             if self.configuration.joinsAutomatically {
                 self.joinEndpoint = JoinEndpoint(
                     service, listed: self.listed, stage: stage, client: self.peerClient, next: handler)
-                self.joinEndpoint?.ifEmpty = NewcomerFlags(self.configuration)
+                self.joinEndpoint?.ifEmpty = JoinFlags(self.configuration)
             }
             self.peerGate.open(self.joinEndpoint ?? handler)
             try clients.attach(service)
@@ -413,11 +413,11 @@ final class ServerLifecycle: @unchecked Sendable {
     /// Determines the members of the cluster that this member bootstraps or joins.
     ///
     /// - Throws: `CancellationError` when a shutdown signal arrives.
-    private func resolveBootstrapCluster(archive: RemoteReturn?) throws -> BootstrapCluster {
+    private func resolveBootstrapCluster(archive: AutomaticRestore?) throws -> BootstrapCluster {
         let log = Logger(label: "etcdserver")
         let client = peerClient
         if configuration.joinsAutomatically {
-            let newcomer = try Newcomer(configuration)
+            let newcomer = try JoiningMember(configuration)
             try loop.submit {
                 self.peerGate.open(newcomer.makeHandler())
                 self.peerListener?.secondaryProtocol = newcomer.calls.secondaryProtocol
@@ -450,14 +450,14 @@ final class ServerLifecycle: @unchecked Sendable {
 
     // MARK: Founding and removal
 
-    private var listed: ListedMembers { ListedMembers(configuration) }
+    private var listed: InitialMembers { InitialMembers(configuration) }
 
     /// Returns the stage in which the member starts. `--force-new-cluster` ends a founding.
-    private func resolveFoundingStage(isNew: Bool) throws -> FoundingStage {
+    private func resolveFoundingStage(isNew: Bool) throws -> BootstrapStage {
         if !isNew, configuration.forceNewCluster, !MarkerFile.forced.exists(in: directory) {
-            try FoundingStage.established.record(in: directory)
+            try BootstrapStage.established.record(in: directory)
         }
-        let stage = FoundingStage(of: directory)
+        let stage = BootstrapStage(of: directory)
         guard stage == .established || configuration.joinsAutomatically && listed.peerURLs[configuration.name] != nil
         else {
             throw StartupError.fatal(
@@ -469,8 +469,8 @@ final class ServerLifecycle: @unchecked Sendable {
 
     /// Blocks until the cluster is established. If the member gives it up, the process restarts.
     private func completeFounding(_ service: ReplicaService) throws {
-        var founding = Founding(listed: listed, timeout: .milliseconds(configuration.requestTimeoutMilliseconds))
-        founding.awaitsUpload = configuration.history.returnsFromRemote
+        var founding = AutoBootstrap(listed: listed, timeout: .milliseconds(configuration.requestTimeoutMilliseconds))
+        founding.awaitsUpload = configuration.history.restoresAutomatically
         let reason = try founding.run(service, in: directory, using: peerClient) { stage in
             try loop.submit { self.joinEndpoint?.stage = stage }.wait()
         }
@@ -541,8 +541,8 @@ final class ServerLifecycle: @unchecked Sendable {
         guard isPublished, isEstablished else { return }
         guard let replica else { preconditionFailure("the member was published before its replica started") }
         replica.warnIfOpen(despite: configuration)
-        if configuration.history.returnsFromRemote {
-            ReturnForecaster(configuration, replica, endpoint: joinEndpoint, client: peerClient).run()
+        if configuration.history.restoresAutomatically {
+            RestoreForecaster(configuration, replica, endpoint: joinEndpoint, client: peerClient).run()
         }
         do throws(StorageError) {
             try clients.startServing(replica).whenComplete { [self] _ in

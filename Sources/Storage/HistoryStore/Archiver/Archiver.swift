@@ -71,7 +71,7 @@ package final class Archiver {
         volume = directory.member
         transfer = directory.transfer
         foundingMark = MarkerFile.founding.path(in: directory)
-        holdingMark = (settings.returnsFromRemote ? MarkerFile.provisional : .founding).path(in: directory)
+        holdingMark = (settings.restoresAutomatically ? MarkerFile.provisional : .founding).path(in: directory)
         memberDirectory = FilePresence([directory.member])
         forgottenEntry = min(directory.forgottenEntry, logEnd.value)
         maxBytes = settings.maxBytes ?? HistoryBudget.defaultMaxBytes(volumeBytes: FileOperations.volumeBytes(volume))
@@ -266,7 +266,7 @@ package final class Archiver {
         status.archiveInterval = settings.archiveInterval
         let previous = status.destinations
         status.destinations = shippers.map { $0.status(contents, staged: baseMaker.staged, at: time.monotonic) }
-        status.isReturnEnabled = settings.archiveRemote == nil ? nil : settings.returnsFromRemote
+        status.isReturnEnabled = settings.archiveRemote == nil ? nil : settings.restoresAutomatically
         if let pruner { status.destinations[0].failures += pruner.failures }
         for (offset, destination) in status.destinations.enumerated() {
             let before = previous.first { $0.name == destination.name }

@@ -441,7 +441,7 @@ final class Shipper {
                 return
             }
             // A founder has recorded the other timelines itself, and has not seen what they have uploaded since.
-            if item.timeline == contents.timeline, !(isFounding && settings.returnsFromRemote) {
+            if item.timeline == contents.timeline, !(isFounding && settings.restoresAutomatically) {
                 delivery.records = records?.seenRecords(missingFrom: view, isRecorded: isRecorded(item.timeline)) ?? []
             }
         }

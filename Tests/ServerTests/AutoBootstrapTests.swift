@@ -3,32 +3,33 @@ import Testing
 @testable import Server
 
 /// The decisions of `--auto-join` that real members rarely meet. Tests/Models/auto_join.py has the others.
-@Suite struct FoundingTests {
+@Suite struct AutoBootstrapTests {
     private static let cluster: UInt64 = 5
-    private static let listed = ListedMembers(
+    private static let listed = InitialMembers(
         own: JoinIdentity(name: "a", token: "token", peerURLs: ["http://a:2380"]),
         peerURLs: ["a": ["http://a:2380"], "b": ["http://b:2380"], "c": ["http://c:2380"]])
 
-    private static func member(_ stage: FoundingStage?, of cluster: UInt64 = cluster, leads: Bool = false) -> JoinStatus
+    private static func member(_ stage: BootstrapStage?, of cluster: UInt64 = cluster, leads: Bool = false)
+        -> JoinStatus
     {
         JoinStatus(cluster: cluster, isLeader: leads, stage: stage)
     }
 
-    private static func answers(_ b: JoinStatus?, _ c: JoinStatus?) -> [ListedMembers.Answer] {
-        [ListedMembers.Answer(name: "b", status: b), ListedMembers.Answer(name: "c", status: c)]
+    private static func answers(_ b: JoinStatus?, _ c: JoinStatus?) -> [InitialMembers.Answer] {
+        [InitialMembers.Answer(name: "b", status: b), InitialMembers.Answer(name: "c", status: c)]
     }
 
     private static func decide(
-        _ stage: FoundingStage, leads: Bool = false, voters: [String], _ b: JoinStatus?, _ c: JoinStatus?
-    ) -> Founding.Decision {
-        let local = Founding.LocalState(cluster: cluster, stage: stage, isLeader: leads, voters: voters)
-        return Founding(listed: listed, timeout: .zero).decide(local, answers(b, c))
+        _ stage: BootstrapStage, leads: Bool = false, voters: [String], _ b: JoinStatus?, _ c: JoinStatus?
+    ) -> AutoBootstrap.Decision {
+        let local = AutoBootstrap.LocalState(cluster: cluster, stage: stage, isLeader: leads, voters: voters)
+        return AutoBootstrap(listed: listed, timeout: .zero).decide(local, answers(b, c))
     }
 
     /// Silence, an empty member, and a member of this or another cluster in each stage, or of 1.1.
     private static var allStatuses: [JoinStatus?] {
         var statuses: [JoinStatus?] = [nil, JoinStatus()]
-        for stage in [FoundingStage.provisional, .confirmed, .established, nil] {
+        for stage in [BootstrapStage.provisional, .confirmed, .established, nil] {
             for id in cluster - 1...cluster + 1 {
                 statuses += [member(stage, of: id), member(stage, of: id, leads: true)]
             }

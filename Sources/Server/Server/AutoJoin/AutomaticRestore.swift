@@ -6,9 +6,9 @@ import ReplicaRuntime
 import StateStore
 import StorageFiles
 
-/// The founder's part of an `--initial-restore` that names the cluster's own remote archive. Confined to the main
+/// The first member's part of an `--initial-restore` that names the cluster's own remote archive. Confined to the main
 /// thread. See docs/architecture/remote-archive.md.
-final class RemoteReturn {
+final class AutomaticRestore {
     private let configuration: ServerConfiguration
     private let directory: DataDirectory
     private let rclone: Rclone
@@ -29,7 +29,7 @@ final class RemoteReturn {
     private var interval: Duration { .nanoseconds(configuration.history.archiveInterval) }
 
     init?(_ configuration: ServerConfiguration, in directory: DataDirectory) {
-        guard configuration.history.returnsFromRemote else { return nil }
+        guard configuration.history.restoresAutomatically else { return nil }
         self.configuration = configuration
         self.directory = directory
         rclone = Rclone(configuration.initialRestore)
@@ -37,7 +37,7 @@ final class RemoteReturn {
 
     /// Takes the next step, which may be the whole restore. Call it only when all listed members have just been empty.
     ///
-    /// - Returns: The reason to wait; nil if the cluster may be founded now.
+    /// - Returns: The reason to wait; nil if the cluster may be bootstrapped now.
     func advance() -> String? {
         if let waiting, .now < waiting.until { return waiting.reason }
         // If rclone hangs, the log would otherwise end with a reason that no longer holds.
@@ -62,20 +62,20 @@ final class RemoteReturn {
             // A restore that was overtaken or killed has left a copy of the store.
             let work = InitialRestore.workDirectory(in: directory).path
             for path in [work, work + ".partial"] { try FileOperations.removeTree(path) }
-            if isJoining { try removeAbandonedFoundings() }
+            if isJoining { try removeAbandonedBootstraps() }
             return false
         }
         try InitialRestore.install(in: directory)
         return true
     }
 
-    /// Removes the directories of foundings that were given up, because a full store does not fit beside a copy of
+    /// Removes the directories of bootstraps that were given up, because a full store does not fit beside a copy of
     /// itself. They have no write of a client. Call it only when the archive or a leader offers the data again.
-    private func removeAbandonedFoundings() throws(StorageError) {
+    private func removeAbandonedBootstraps() throws(StorageError) {
         let work = InitialRestore.workDirectory(in: directory).path
         for name in FileOperations.names(in: directory.formerMembers) {
             let former = DataDirectory(path: directory.formerMembers + "/" + name)
-            guard FoundingStage(of: former) == .provisional else { continue }
+            guard BootstrapStage(of: former) == .provisional else { continue }
             // In place, an interruption could remove the marks and leave the data for good.
             try FileOperations.removeTree(work)
             try FileOperations.rename(former.path, to: work)
@@ -158,7 +158,7 @@ final class RemoteReturn {
             throw .rejected("it has no base snapshot; the timelines are \(all)")
         }
         log.notice("restoring timeline \(timeline) of \(remote)")
-        try removeAbandonedFoundings()
+        try removeAbandonedBootstraps()
         let builder = try InitialRestore.makeBuilder(in: directory)
         let source = ArchiveSource(
             rclone, listing: files, scratchPrefix: builder.scratch + "/files", cancellation: cancellation)
@@ -173,7 +173,7 @@ final class RemoteReturn {
             log.warning("a gap costs the entries \(index + 1) to \(end), which span at most one --archive-interval")
         }
         let recorded = listing.recordedRevisions.values.max() ?? 0
-        let member = InitialRestore.founder(configuration, minRevision: recorded + TimelineEnds.bumpStep)
+        let member = InitialRestore.firstMember(configuration, minRevision: recorded + TimelineEnds.bumpStep)
         try plan.openFiles()
         let defects = plan.notices
         let report = try plan.run(as: member, with: builder)

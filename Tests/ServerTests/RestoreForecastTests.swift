@@ -3,30 +3,31 @@ import Testing
 
 @testable import Server
 
-@Suite struct ReturnForecastTests {
+@Suite struct RestoreForecastTests {
     private static func url(_ name: String) -> String { "http://\(name):2380" }
 
     private func member(
         _ name: String, listing names: [String] = ["a", "b", "c"], isExisting: Bool = false,
         remote: String? = "s3:prod",
         token: String = "token", isRejected: Bool = false
-    ) -> ReturnForecast.Member {
+    ) -> RestoreForecast.Member {
         let own = JoinIdentity(name: name, token: token, peerURLs: [Self.url(name)])
-        let listed = ListedMembers(
+        let listed = InitialMembers(
             own: own, peerURLs: Dictionary(uniqueKeysWithValues: names.map { ($0, [Self.url($0)]) }))
-        let flags = NewcomerFlags(
-            listed: listed, mayFound: !isExisting, restorePath: remote ?? "", remote: remote, hasRootPassword: false,
+        let flags = JoinFlags(
+            listed: listed, mayBootstrap: !isExisting, restorePath: remote ?? "", remote: remote,
+            hasRootPassword: false,
             isRejected: isRejected)
-        return ReturnForecast.Member(peerURLs: own.peerURLs, answer: .flags(flags))
+        return RestoreForecast.Member(peerURLs: own.peerURLs, answer: .flags(flags))
     }
 
-    private func member(_ name: String, _ answer: ReturnForecast.Member.Answer) -> ReturnForecast.Member {
-        ReturnForecast.Member(peerURLs: [Self.url(name)], answer: answer)
+    private func member(_ name: String, _ answer: RestoreForecast.Member.Answer) -> RestoreForecast.Member {
+        RestoreForecast.Member(peerURLs: [Self.url(name)], answer: answer)
     }
 
     /// As the first of them sees it.
-    private func outlook(_ members: ReturnForecast.Member...) throws -> FlagsOutlook? {
-        ReturnForecast(members, own: try #require(members[0].flags)).outlook
+    private func outlook(_ members: RestoreForecast.Member...) throws -> FlagsOutlook? {
+        RestoreForecast(members, own: try #require(members[0].flags)).outlook
     }
 
     @Test func onlyTheFoundersClusterStateCounts() throws {

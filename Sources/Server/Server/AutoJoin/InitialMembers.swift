@@ -2,7 +2,7 @@ import Discovery
 import Members
 
 /// The members that `--initial-cluster` names, and the questions that one of them asks the others on their peer ports.
-struct ListedMembers: Codable, Equatable, Sendable {
+struct InitialMembers: Codable, Equatable, Sendable {
     /// The response of one listed member.
     struct Answer: Sendable {
         let name: String
@@ -61,7 +61,7 @@ struct ListedMembers: Codable, Equatable, Sendable {
     }
 }
 
-extension ListedMembers {
+extension InitialMembers {
     /// An invalid list counts as empty, because a member that has data must start whatever its bootstrap flags are.
     init(_ configuration: ServerConfiguration) {
         let members = (try? configuration.parseInitialCluster().members) ?? []
@@ -73,7 +73,7 @@ extension ListedMembers {
     }
 }
 
-extension [ListedMembers.Answer] {
+extension [InitialMembers.Answer] {
     /// The members without a status, each with the reason; empty if all have answered.
     var silentMembers: String {
         filter { $0.status == nil }.map { "\($0.name) (\($0.failure))" }.joined(separator: ", ")

@@ -5,17 +5,17 @@ import NIOConcurrencyHelpers
 import StorageFiles
 
 /// The part of `--auto-join` in a member whose data directory is empty. See docs/architecture/auto-join.md.
-struct Newcomer: Sendable {
+struct JoiningMember: Sendable {
     enum Decision: Equatable {
-        case found
+        case bootstrap
         case ask(leaderURL: String)
         case wait(reason: String)
     }
 
-    let listed: ListedMembers
+    let listed: InitialMembers
     /// As advertised.
     let peerURLs: [String]
-    let mayFound: Bool
+    let mayBootstrap: Bool
     /// `--initial-restore`; empty for none.
     let restorePath: String
     /// The same, if it names `--archive-remote`.
@@ -48,10 +48,10 @@ struct Newcomer: Sendable {
         }
     }
 
-    /// Blocks until a cluster has admitted this member, or it may found one.
+    /// Blocks until a cluster has admitted this member, or it may bootstrap one.
     ///
     /// - Throws: `CancellationError`.
-    func waitForCluster(using client: PeerClient, archive: RemoteReturn?) throws -> BootstrapCluster {
+    func waitForCluster(using client: PeerClient, archive: AutomaticRestore?) throws -> BootstrapCluster {
         var log = WaitLog("this member is empty, and waits")
         let start = ContinuousClock.now
         var listeningSince = start + Self.maxAddressDelay
@@ -62,9 +62,9 @@ struct Newcomer: Sendable {
             }
             if echo.status != nil { listeningSince = min(listeningSince, .now) }
             switch decide(answers) {
-            case .found:
+            case .bootstrap:
                 guard
-                    let obstacle = obstacleToFounding(echo: echo, listeningSince: listeningSince) ?? archive?.advance()
+                    let obstacle = obstacleToBootstrap(echo: echo, listeningSince: listeningSince) ?? archive?.advance()
                 else {
                     return found()
                 }
@@ -81,7 +81,7 @@ struct Newcomer: Sendable {
     }
 
     /// - Parameter answers: One for each other member.
-    func decide(_ answers: [ListedMembers.Answer]) -> Decision {
+    func decide(_ answers: [InitialMembers.Answer]) -> Decision {
         precondition(answers.count == listed.peerURLs.count - 1, "auto-join: every other member is asked")
         let holders = answers.filter { $0.status?.cluster != nil }
         let names = holders.map(\.name).joined(separator: ", ")
@@ -106,7 +106,7 @@ struct Newcomer: Sendable {
             return .wait(
                 reason: "no answer from \(silent), which may have the cluster's data; start all members. \(advice)")
         }
-        guard mayFound else {
+        guard mayBootstrap else {
             return .wait(reason: "all members are empty; restore one from a backup, or use --initial-cluster-state new")
         }
         if let other = answers.first(where: {
@@ -135,7 +135,7 @@ struct Newcomer: Sendable {
                 reason: "\(other.name) has --initial-root-password-file, but this member founds the cluster; "
                     + "set that flag here")
         }
-        return .found
+        return .bootstrap
     }
 
     /// The reason to wait although all listed members are empty.
@@ -143,7 +143,7 @@ struct Newcomer: Sendable {
     /// - Parameters:
     ///   - echo: The answer at this member's own peer URL.
     ///   - listeningSince: The time from which calls for this member reach it; in the future while they do not.
-    private func obstacleToFounding(echo: ListedMembers.Answer, listeningSince: ContinuousClock.Instant) -> String? {
+    private func obstacleToBootstrap(echo: InitialMembers.Answer, listeningSince: ContinuousClock.Instant) -> String? {
         if echo.status?.cluster != nil { return "a member with data answers at \(echo.url); stop one of the two" }
         if let call = calls.latest, call.time.duration(to: .now) < listeningTime {
             return
@@ -196,29 +196,29 @@ struct Newcomer: Sendable {
     }
 }
 
-extension Newcomer {
+extension JoiningMember {
     init(_ configuration: ServerConfiguration) throws(StartupError) {
         try configuration.verify(configuration.parseInitialCluster(), .live)
         // A member calls again within a second if the port was closed, and within two if it got no answer.
         let listeningTime = Duration.milliseconds(max(1000, configuration.electionMilliseconds)) * 2.5
         self.init(
-            NewcomerFlags(configuration), peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
+            JoinFlags(configuration), peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
             listeningTime: listeningTime)
     }
 
-    init(_ flags: NewcomerFlags, peerURLs: [String] = [], listeningTime: Duration = .zero) {
+    init(_ flags: JoinFlags, peerURLs: [String] = [], listeningTime: Duration = .zero) {
         self.init(
-            listed: flags.listed, peerURLs: peerURLs, mayFound: flags.mayFound, restorePath: flags.restorePath,
+            listed: flags.listed, peerURLs: peerURLs, mayBootstrap: flags.mayBootstrap, restorePath: flags.restorePath,
             remote: flags.remote, listeningTime: listeningTime, hasRootPassword: flags.hasRootPassword)
     }
 }
 
-extension NewcomerFlags {
+extension JoinFlags {
     init(_ configuration: ServerConfiguration) {
         self.init(
-            listed: ListedMembers(configuration), mayFound: configuration.initialClusterState == .new,
+            listed: InitialMembers(configuration), mayBootstrap: configuration.initialClusterState == .new,
             restorePath: configuration.initialRestore,
-            remote: configuration.history.returnsFromRemote ? configuration.initialRestore : nil,
+            remote: configuration.history.restoresAutomatically ? configuration.initialRestore : nil,
             hasRootPassword: !configuration.rootPasswordFile.isEmpty)
     }
 }

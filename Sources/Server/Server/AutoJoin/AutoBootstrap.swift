@@ -5,11 +5,11 @@ import StorageFiles
 
 /// The part of `--auto-join` in a member whose cluster is not established yet. See
 /// docs/architecture/auto-join.md#founding.
-struct Founding: Sendable {
+struct AutoBootstrap: Sendable {
     /// The member's own state, as it enters a decision.
     struct LocalState: Sendable {
         var cluster: UInt64
-        var stage: FoundingStage
+        var stage: BootstrapStage
         var isLeader: Bool
         /// The names of the voters, as far as the member has applied its log.
         var voters: [String]
@@ -18,17 +18,17 @@ struct Founding: Sendable {
     }
 
     enum Decision: Equatable {
-        case advance(to: FoundingStage)
+        case advance(to: BootstrapStage)
         case giveUp(reason: String)
         case wait(reason: String)
     }
 
-    let listed: ListedMembers
+    let listed: InitialMembers
     /// The request timeout. A reason to give up must hold this long, because an election in progress looks like a lost
     /// quorum.
     let timeout: Duration
-    /// Whether the cluster is founded from its remote archive. If it served clients and was lost before its first upload,
-    /// the next founding would repeat its revisions.
+    /// Whether the cluster is bootstrapped from its remote archive. If it served clients and was lost before its first upload,
+    /// the next bootstrap would repeat its revisions.
     var awaitsUpload = false
 
     /// Blocks the main thread until the cluster is established, or the member gives it up.
@@ -38,10 +38,10 @@ struct Founding: Sendable {
     /// - Throws: `CancellationError`, or a `StorageError` if a stage cannot be recorded.
     func run(
         _ replica: ReplicaService, in directory: DataDirectory, using client: PeerClient,
-        onAdvance: (FoundingStage) throws -> Void
+        onAdvance: (BootstrapStage) throws -> Void
     ) throws -> String? {
         let cluster = try replica.loop.submit { replica.status.clusterID }.wait()
-        var stage = FoundingStage(of: directory)
+        var stage = BootstrapStage(of: directory)
         var log = WaitLog("the cluster is being founded, and admits no client yet")
         var givingUpSince: ContinuousClock.Instant?
         while stage != .established {
@@ -86,7 +86,7 @@ struct Founding: Sendable {
     }
 
     /// - Parameter answers: One for each other listed member.
-    func decide(_ local: LocalState, _ answers: [ListedMembers.Answer]) -> Decision {
+    func decide(_ local: LocalState, _ answers: [InitialMembers.Answer]) -> Decision {
         let fellows = answers.filter { $0.status?.cluster == local.cluster }
         // A member of 1.1 reports no stage. It admits clients once it votes, so the cluster may have acknowledged
         // writes.
@@ -111,7 +111,7 @@ struct Founding: Sendable {
         return .advance(to: .established)
     }
 
-    private func reasonToGiveUp(_ local: LocalState, _ answers: [ListedMembers.Answer]) -> String? {
+    private func reasonToGiveUp(_ local: LocalState, _ answers: [InitialMembers.Answer]) -> String? {
         let fellows = answers.filter { $0.status?.cluster == local.cluster }
         let rival = answers.first { answer in
             guard let status = answer.status, let cluster = status.cluster, let stage = status.stage else {
@@ -127,16 +127,16 @@ struct Founding: Sendable {
         return missing.isEmpty ? nil : "it has no leader without \(missing.joined(separator: ", "))"
     }
 
-    private static func advice(about names: [String], _ answers: [ListedMembers.Answer]) -> String {
+    private static func advice(about names: [String], _ answers: [InitialMembers.Answer]) -> String {
         let silent = answers.silentMembers
         let next = silent.isEmpty ? "if that lasts, see their logs" : "no answer from \(silent); start all members"
         return "\(names.joined(separator: ", ")); \(next)"
     }
 }
 
-extension Founding.LocalState {
+extension AutoBootstrap.LocalState {
     /// Called on the replica's loop.
-    fileprivate init(_ replica: ReplicaService, stage: FoundingStage) {
+    fileprivate init(_ replica: ReplicaService, stage: BootstrapStage) {
         let status = replica.status
         let voters = replica.members.filter { !$0.isLearner }.map(\.name)
         self.init(cluster: status.clusterID, stage: stage, isLeader: status.isLeader, voters: voters)

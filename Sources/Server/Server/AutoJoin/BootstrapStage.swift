@@ -1,10 +1,10 @@
 import StorageFiles
 
-/// The progress of a member in the founding of its cluster by `--auto-join`. See
+/// The progress of a member in the bootstrap of its cluster by `--auto-join`. See
 /// docs/architecture/auto-join.md#founding.
 ///
 /// The raw values are sent to other members.
-enum FoundingStage: String, Codable, Comparable, Sendable {
+enum BootstrapStage: String, Codable, Comparable, Sendable {
     /// The member may still give up its cluster. No member has admitted a client.
     case provisional
     /// All listed members have voted. The member waits until none of them can give up any more.

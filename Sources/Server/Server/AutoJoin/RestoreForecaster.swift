@@ -3,9 +3,9 @@ import Logging
 import NIOCore
 import ReplicaRuntime
 
-/// Keeps the `ReturnForecast` of a member whose `--initial-restore` names its remote archive up to date, by asking the
+/// Keeps the `RestoreForecast` of a member whose `--initial-restore` names its remote archive up to date, by asking the
 /// others for their flags. Confined to the event loop.
-final class ReturnForecaster {
+final class RestoreForecaster {
     private let configuration: ServerConfiguration
     private let replica: ReplicaService
     private let endpoint: JoinEndpoint?
@@ -30,13 +30,13 @@ final class ReturnForecaster {
             let rejection = await withTaskExecutorPreference(BackgroundPool.member) {
                 configuration.rejectionOfEmptyStart
             }
-            var own = NewcomerFlags(configuration)
+            var own = JoinFlags(configuration)
             own.isRejected = rejection != nil
             let members = await PeerClient.responses(of: others) { urls in
-                await ReturnForecaster.ask(urls, of: status.clusterID, using: client)
+                await RestoreForecaster.ask(urls, of: status.clusterID, using: client)
             }
-            let all = members + [ReturnForecast.Member(peerURLs: ownURLs, answer: .flags(own))]
-            return (own, ReturnForecast(all, own: own), rejection)
+            let all = members + [RestoreForecast.Member(peerURLs: ownURLs, answer: .flags(own))]
+            return (own, RestoreForecast(all, own: own), rejection)
         }
         result.assumeIsolated().whenSuccess { [self] own, forecast, rejection in
             endpoint?.ifEmpty = own
@@ -44,7 +44,7 @@ final class ReturnForecaster {
         }
     }
 
-    private func publish(_ forecast: ReturnForecast, rejection: String?) {
+    private func publish(_ forecast: RestoreForecast, rejection: String?) {
         replica.flagsOutlook = forecast.outlook
         if forecast.outlook != nil {
             let reason = rejection ?? forecast.reason
@@ -60,7 +60,7 @@ final class ReturnForecaster {
     }
 
     private static func ask(_ urls: [String], of cluster: UInt64, using client: PeerClient) async
-        -> ReturnForecast.Member
+        -> RestoreForecast.Member
     {
         for url in urls {
             do {
