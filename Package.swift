@@ -136,7 +136,8 @@ let targets: [Target] = [
     module(
         "Storage/Workers",
         [
-            "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "ReplicaCore", "Replication",
+            "Repair", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "ReplicaCore",
+            "Replication",
             "Raft",
             "V2Store", "MVCC", "Auth", "Codec", "History", deque,
         ]),
@@ -308,7 +309,8 @@ let targets: [Target] = [
     tests(
         "ReplicaRuntimeTests",
         [
-            "Platform", "Background", "TestSupport", "ReplicaCore", "ReplicaRuntime", "StorageFiles", "RaftLog",
+            "Members", "Platform", "Background", "TestSupport", "ReplicaCore", "ReplicaRuntime", "StorageFiles",
+            "RaftLog",
             "StateStore",
             "StateTransfer", "Workers", "SQLite", "Raft", "V2Store", "MVCC", "Auth", "Codec",
         ] + nio),

@@ -46,9 +46,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
 
     static func configuration() -> ReplicaConfiguration {
         ReplicaConfiguration(
-            name: "one", peerURLs: ["http://localhost:2380"], clientURLs: ["http://localhost:2379"],
-            member: MemberID(1),
-            cluster: ClusterID(9))
+            name: "one", peerURLs: ["http://localhost:2380"], clientURLs: ["http://localhost:2379"])
     }
 
     /// Creates member 1 of a cluster of `voters`, whose log has `entries` entries of term 1 and whose v2 index is 4.

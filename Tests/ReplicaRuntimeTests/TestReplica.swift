@@ -1,8 +1,10 @@
 import Codec
 import MVCC
+import Members
 import NIOCore
 import NIOPosix
 import Raft
+import RaftLog
 import ReplicaCore
 import ReplicaRuntime
 import StorageFiles
@@ -30,8 +32,7 @@ final class TestReplica: Sendable {
 
     static func configuration() -> ReplicaConfiguration {
         ReplicaConfiguration(
-            name: "one", peerURLs: ["http://localhost:2380"], clientURLs: ["http://localhost:2379"],
-            member: MemberID(0x8e9e_05c5_2164_694d), cluster: ClusterID(0xcdf8_1819_4e3a_8c32))
+            name: "one", peerURLs: ["http://localhost:2380"], clientURLs: ["http://localhost:2379"])
     }
 
     /// Returns when the replica is ready to serve clients.
@@ -45,8 +46,14 @@ final class TestReplica: Sendable {
         let data = DataDirectory(path: path)
         do {
             _ = try data.openForServing()
+            let isNew = try !LogStore.hasIdentity(data.log)
+            if isNew {
+                let member = Member(id: MemberID(0x8e9e_05c5_2164_694d), peerURLs: configuration.peerURLs)
+                try data.createLog(of: member.id, in: ClusterID(0xcdf8_1819_4e3a_8c32), initialMembers: [member])
+            }
             service = try ReplicaService.open(
-                data, configuration, on: loop, logEvent: { eventLog.add($0) }, fail: { fatalError("\($0)") },
+                data, configuration, isNew: isNew, on: loop, logEvent: { eventLog.add($0) },
+                fail: { fatalError("\($0)") },
                 onPublished: { published.succeed(()) })
         } catch {
             published.fail(error)

@@ -9,13 +9,6 @@ package struct ReplicaConfiguration: Sendable {
     /// The default of `peerURLs`.
     static let defaultPeerURL = "http://localhost:2380"
     package var clientURLs: [String]
-    /// The identity for a new data directory. An existing directory stores its own.
-    package var member: MemberID
-    package var cluster: ClusterID
-    /// The initial members for a new data directory. Empty means this member only.
-    package var initialMembers: [Member] = []
-    /// Whether a new data directory starts with an empty log and catches up from the existing members.
-    package var isJoining = false
     /// The members that a joining member connects to.
     package var joinPeers: [Member] = []
     /// `--force-new-cluster`: turns an existing data directory into a single-member cluster.
@@ -78,14 +71,10 @@ package struct ReplicaConfiguration: Sendable {
     package var slowApplyNanoseconds: Int64 = 100_000_000
     package var accessPolicy = AccessPolicy()
 
-    package init(
-        name: String, peerURLs: [String], clientURLs: [String], member: MemberID, cluster: ClusterID
-    ) {
+    package init(name: String, peerURLs: [String], clientURLs: [String]) {
         self.name = name
         self.peerURLs = peerURLs
         self.clientURLs = clientURLs
-        self.member = member
-        self.cluster = cluster
     }
 
     /// The timeout of a request. As in etcd, it is 5 s plus two election timeouts.

@@ -32,9 +32,10 @@ package final class ReplicaService: @unchecked Sendable {
         self.network = network
     }
 
-    /// Opens and checks the data directory, bootstrapping it if it is empty, and starts the replica on `loop`.
+    /// Opens and checks a data directory that has a Raft log, and starts the replica on `loop`.
     ///
     /// - Parameters:
+    ///   - isNew: Whether this process has created that log.
     ///   - peerTLS: The TLS policy for `https` peer URLs.
     ///   - importID: See `PeerIdentity.importID`.
     ///   - logEvent: Receives events for the server log, on any thread.
@@ -45,7 +46,8 @@ package final class ReplicaService: @unchecked Sendable {
     ///   - onPublished: Called on the loop when this member has caught up and its name and URLs are applied, so that it
     ///     can serve clients.
     package static func open(
-        _ directory: DataDirectory, _ configuration: ReplicaConfiguration, history: HistorySettings = .off,
+        _ directory: DataDirectory, _ configuration: ReplicaConfiguration, isNew: Bool = false,
+        history: HistorySettings = .off,
         on loop: any EventLoop, peerTLS: TLSPolicy = .system, peerLimits: PeerLimits = PeerLimits(),
         scrubber: Scrubber? = nil,
         importID: UInt64 = 0, logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void,
@@ -56,11 +58,11 @@ package final class ReplicaService: @unchecked Sendable {
         onPublished: @escaping @Sendable () -> Void
     ) throws(StorageError) -> ReplicaService {
         let fileLock = StateFileLock()
-        let opened = try OpenedStores.open(
-            directory, configuration, history: history, fileLock: fileLock, logEvent: logEvent)
+        let opened = try OpenedMember(
+            directory, configuration, isNew: isNew, history: history, fileLock: fileLock, logEvent: logEvent)
         try fileLock.track(directory.stateDatabase)
         let scrubber = scrubber ?? Scrubber(directory, interval: 0) { _ in }
-        let identity = opened.log.identity
+        let identity = opened.stores.log.identity
         let files = DirectoryFiles(
             directory, identity, fileLock: fileLock, archiveWorker: opened.archiveWorker, loop: loop,
             logEvent: logEvent, fail: fail)

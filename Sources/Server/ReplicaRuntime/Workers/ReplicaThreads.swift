@@ -37,9 +37,10 @@ final class ReplicaThreads: Sendable {
     private let flushThread: WorkerThread
 
     init(
-        _ opened: OpenedStores, scrubber: Scrubber, history: HistorySettings, quotaBytes: Int?,
+        _ member: OpenedMember, scrubber: Scrubber, history: HistorySettings, quotaBytes: Int?,
         _ environment: WorkerEnvironment
     ) {
+        let opened = member.stores
         let directory = environment.directory
         self.scrubber = scrubber
         var settings = environment.settings
@@ -53,7 +54,7 @@ final class ReplicaThreads: Sendable {
         let logEraser = LogEraser(retention: history.retention, host: host)
         let forgetter = Forgetter(
             directory, history, logEnd: opened.log.tail.position.index, scrubber: scrubber, flushWorker: flushWorker,
-            logEraser: logEraser, archiveWorker: opened.archiveWorker, logEvent: environment.logEvent)
+            logEraser: logEraser, archiveWorker: member.archiveWorker, logEvent: environment.logEvent)
         inspector = InspectionWorker(
             directory, isRecording: opened.stateMachine.isRecording, fileLock: environment.fileLock,
             forgetter: forgetter,
@@ -75,7 +76,7 @@ final class ReplicaThreads: Sendable {
         logThread = host.start(log)
         fetcher = LogFetcher(environment)
         WorkerThread(name: "fetch") { [fetcher] in fetcher.run() }.detach()
-        archiveWorker = opened.archiveWorker
+        archiveWorker = member.archiveWorker
         archiveWorker?.start(flushWorker: flushWorker)
         scrubber.start(flushWorker, fileLock: environment.fileLock, fail: environment.fail)
     }

@@ -9,6 +9,19 @@ import StorageFiles
 /// The first member's part of an `--initial-restore` that names the cluster's own remote archive. Confined to the main
 /// thread. See docs/architecture/remote-archive.md.
 final class AutomaticRestore {
+    enum Step {
+        case wait(reason: String)
+        case download(Download)
+        /// The archive is marked as new, or its latest state is restored and waits for `InitialRestore.install`.
+        case bootstrap
+    }
+
+    /// The restore of a whole store into a work directory.
+    struct Download {
+        /// Blocks. Returns the reason to wait afterwards: the failure, or the checks that follow.
+        let run: () -> String
+    }
+
     private let configuration: ServerConfiguration
     private let directory: DataDirectory
     private let rclone: Rclone
@@ -28,18 +41,17 @@ final class AutomaticRestore {
     private var remote: String { rclone.path }
     private var interval: Duration { .nanoseconds(configuration.history.archiveInterval) }
 
-    init?(_ configuration: ServerConfiguration, in directory: DataDirectory) {
-        guard configuration.history.restoresAutomatically else { return nil }
+    init(_ configuration: ServerConfiguration, in directory: DataDirectory) {
         self.configuration = configuration
         self.directory = directory
         rclone = Rclone(configuration.initialRestore)
     }
 
-    /// Takes the next step, which may be the whole restore. Call it only when all listed members have just been empty.
-    ///
-    /// - Returns: The reason to wait; nil if the cluster may be bootstrapped now.
-    func advance() -> String? {
-        if let waiting, .now < waiting.until { return waiting.reason }
+    var hasRestored: Bool { restored != nil }
+
+    /// Lists the archive, if that is due. Call it only when all other members have just been empty.
+    func nextStep() -> Step {
+        if let waiting, .now < waiting.until { return .wait(reason: waiting.reason) }
         // If rclone hangs, the log would otherwise end with a reason that no longer holds.
         if waiting == nil { log.notice("asking rclone for the files of \(remote)") }
         let start = ContinuousClock.now
@@ -47,26 +59,20 @@ final class AutomaticRestore {
             try rclone.list(remote, cancellation)
         }
         let next = ContinuousClock.now + max(min(interval, .seconds(5)), start.duration(to: .now))
-        let reason: String?
-        switch listed {
-        case .success(let files): reason = advance(with: files, listedAt: start)
-        case .failure(let error): reason = error.description
-        }
-        waiting = reason.map { ($0, next) }
-        return reason
+        let step: Step =
+            switch listed {
+            case .success(let files): nextStep(with: files, listedAt: start, nextListing: next)
+            case .failure(let error): .wait(reason: error.description)
+            }
+        waiting = if case .wait(let reason) = step { (reason, next) } else { nil }
+        return step
     }
 
-    /// Ends the wait. Returns whether the data directory now has a restored member.
-    func finish(isJoining: Bool) throws(StorageError) -> Bool {
-        guard restored != nil, !isJoining else {
-            // A restore that was overtaken or killed has left a copy of the store.
-            let work = InitialRestore.workDirectory(in: directory).path
-            for path in [work, work + ".partial"] { try FileOperations.removeTree(path) }
-            if isJoining { try removeAbandonedBootstraps() }
-            return false
-        }
-        try InitialRestore.install(in: directory)
-        return true
+    /// Removes the copy of the store that a restore has left if it was overtaken or killed.
+    func removeLeftovers(isJoining: Bool) throws(StorageError) {
+        let work = InitialRestore.workDirectory(in: directory).path
+        for path in [work, work + ".partial"] { try FileOperations.removeTree(path) }
+        if isJoining { try removeAbandonedBootstraps() }
     }
 
     /// Removes the directories of bootstraps that were given up, because a full store does not fit beside a copy of
@@ -84,20 +90,36 @@ final class AutomaticRestore {
         }
     }
 
-    private func advance(with files: ArchiveListing, listedAt time: ContinuousClock.Instant) -> String? {
+    private func nextStep(
+        with files: ArchiveListing, listedAt time: ContinuousClock.Instant, nextListing: ContinuousClock.Instant
+    ) -> Step {
         let listing = RemoteListing(files)
         let lapse = listing.lapse(in: remote)
         if let lapse, lapse != reportedLapse { log.warning("\(lapse)") }
         reportedLapse = lapse
         guard case .restore(let target) = listing.verdict else {
             restored = nil
-            if let obstacle = listing.obstacle(in: remote) { return obstacle }
+            if let obstacle = listing.obstacle(in: remote) { return .wait(reason: obstacle) }
             log.notice("\(remote) is marked as new and has no data, so the cluster starts empty")
-            return nil
+            return .bootstrap
         }
-        if let reason = watch(files, listedAt: time) { return reason }
-        if let restored, restored.target == target { return record(listing.unseen(by: restored.successor)) }
-        if let failure, failure.target == target, .now < failure.until { return failure.reason }
+        if let reason = watch(files, listedAt: time) { return .wait(reason: reason) }
+        if let restored, restored.target == target {
+            return record(listing.unseen(by: restored.successor)).map(Step.wait) ?? .bootstrap
+        }
+        if let failure, failure.target == target, .now < failure.until { return .wait(reason: failure.reason) }
+        return .download(
+            Download { [self] in
+                let reason = attemptRestore(target, of: listing, files: files)
+                waiting = (reason, nextListing)
+                return reason
+            })
+    }
+
+    /// Returns the reason to wait afterwards.
+    private func attemptRestore(_ target: RemoteListing.Target, of listing: RemoteListing, files: ArchiveListing)
+        -> String
+    {
         restored = nil
         do throws(StorageError) {
             restored = (target, try restore(target, of: listing, files: files))

@@ -25,6 +25,8 @@ struct JoiningMember: Sendable {
     var hasRootPassword = false
     let calls = PeerCalls()
     private let attempt = NIOLockedValueBox<UInt64?>(nil)
+    /// The time from which calls for this member reach it; in the future while they do not.
+    private let listeningSince = NIOLockedValueBox(ContinuousClock.now + JoiningMember.maxAddressDelay)
 
     /// Twice the time for which the DNS of Kubernetes caches an answer. On some networks a host never reaches its own
     /// address.
@@ -48,36 +50,18 @@ struct JoiningMember: Sendable {
         }
     }
 
-    /// Blocks until a cluster has admitted this member, or it may bootstrap one.
+    /// Blocks for one round of questions.
     ///
     /// - Throws: `CancellationError`.
-    func waitForCluster(using client: PeerClient, archive: AutomaticRestore?) throws -> BootstrapCluster {
-        var log = WaitLog("this member is empty, and waits")
-        let start = ContinuousClock.now
-        var listeningSince = start + Self.maxAddressDelay
-        while true {
-            let (answers, echo) = try client.wait {
-                async let echo = listed.ask(name, using: client)
-                return await (listed.askOthers(using: client), echo)
-            }
-            if echo.status != nil { listeningSince = min(listeningSince, .now) }
-            switch decide(answers) {
-            case .bootstrap:
-                guard
-                    let obstacle = obstacleToBootstrap(echo: echo, listeningSince: listeningSince) ?? archive?.advance()
-                else {
-                    return found()
-                }
-                log.report(obstacle)
-            case .ask(let url):
-                do { return try join(through: url, using: client) } catch let error where !(error is CancellationError)
-                {
-                    log.report("the leader at \(url) has not admitted it: \(error)")
-                }
-            case .wait(let reason): log.report(reason)
-            }
-            try client.wait { try await Task.sleep(for: WaitLog.pause) }
+    func askOthersAndDecide(using client: PeerClient) throws -> Decision {
+        let (answers, echo) = try client.wait {
+            async let echo = listed.ask(name, using: client)
+            return await (listed.askOthers(using: client), echo)
         }
+        if echo.status != nil { listeningSince.withLockedValue { $0 = min($0, .now) } }
+        let decision = decide(answers)
+        guard decision == .bootstrap, let obstacle = obstacleToBootstrap(echo: echo) else { return decision }
+        return .wait(reason: obstacle)
     }
 
     /// - Parameter answers: One for each other member.
@@ -140,10 +124,9 @@ struct JoiningMember: Sendable {
 
     /// The reason to wait although all listed members are empty.
     ///
-    /// - Parameters:
-    ///   - echo: The answer at this member's own peer URL.
-    ///   - listeningSince: The time from which calls for this member reach it; in the future while they do not.
-    private func obstacleToBootstrap(echo: InitialMembers.Answer, listeningSince: ContinuousClock.Instant) -> String? {
+    /// - Parameter echo: The answer at this member's own peer URL.
+    private func obstacleToBootstrap(echo: InitialMembers.Answer) -> String? {
+        let listeningSince = listeningSince.withLockedValue { $0 }
         if echo.status?.cluster != nil { return "a member with data answers at \(echo.url); stop one of the two" }
         if let call = calls.latest, call.time.duration(to: .now) < listeningTime {
             return
@@ -166,7 +149,8 @@ struct JoiningMember: Sendable {
         return nil
     }
 
-    private func found() -> BootstrapCluster {
+    /// A cluster of this member alone, with random IDs. Call it only after the decision `bootstrap`.
+    func makeNewCluster() -> BootstrapCluster {
         Logger(label: "auto-join").notice(
             "all members of --initial-cluster are empty, so this one founds a new cluster")
         let own = BootstrapCluster.Member(id: .random(in: 1 ... .max), name: name, peerURLs: peerURLs)
@@ -174,7 +158,8 @@ struct JoiningMember: Sendable {
             clusterID: .random(in: 1 ... .max), localID: own.id, members: [own], stage: .provisional)
     }
 
-    private func join(through url: String, using client: PeerClient) throws -> BootstrapCluster {
+    /// - Parameter url: The peer URL of the leader.
+    func requestAdmission(from url: String, using client: PeerClient) throws -> BootstrapCluster {
         let request = JoinRequest(
             name: name, token: listed.own.token, peerURLs: peerURLs, attempt: .random(in: .min ... .max),
             format: FormatVersion.latest)

@@ -17,9 +17,15 @@ extension ServerConfiguration {
     /// Blocks without a time limit until all members have registered, also while the discovery service is down.
     ///
     /// - Throws: `DiscoveryError`, `StartupError`, `CancellationError`.
-    func discoverCluster(using client: PeerClient) throws -> DiscoveredCluster? {
-        guard discovery.domain.isEmpty else { return DiscoveredCluster(cluster: try clusterFromSRV(using: client)) }
-        guard discovery.token != nil else { return nil }
+    func discoverCluster(in list: Origin.MemberList, using client: PeerClient) throws -> DiscoveredCluster? {
+        switch list {
+        case .initialCluster: nil
+        case .srvRecords: DiscoveredCluster(cluster: try clusterFromSRV(using: client))
+        case .discoveryService: try registerWithDiscoveryService(using: client)
+        }
+    }
+
+    private func registerWithDiscoveryService(using client: PeerClient) throws -> DiscoveredCluster {
         let own = try bootstrapCluster()
         let value = try parseInitialCluster().text
         let token = try discoveryToken(using: client)

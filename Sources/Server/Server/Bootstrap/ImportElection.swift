@@ -19,10 +19,7 @@ struct ImportElection {
     let files: InPlaceImport
     let client: PeerClient
     let configuration: ServerConfiguration
-    /// Installs the handler of HTTP requests on the peer port. Runs on the event loop.
-    let serve: @Sendable (any HTTPResponder) -> Void
-    /// Likewise for the peer protocol.
-    let listen: @Sendable (SecondaryProtocol) -> Void
+    let peerPort: PeerPort
 
     /// Whether anybody has fetched this member's vote.
     private let isVoteRead = NIOLockedValueBox(false)
@@ -41,7 +38,7 @@ struct ImportElection {
         var poll = makePoll()
         var others = [ImportVote]()
         var isDisputed = false
-        let probe = try HandshakeProbe(as: files.vote, client: client, listen: listen)
+        let probe = try HandshakeProbe(as: files.vote, client: client, listen: peerPort.acceptRaft)
         defer { probe.close() }
         try publish(files.vote(answering: []))
         while true {
@@ -98,9 +95,7 @@ struct ImportElection {
     }
 
     private func publish(_ vote: ImportVote) throws {
-        try client.loop.submit { [serve, isVoteRead] in
-            serve(vote.makeHandler(next: PortHandler.unavailable) { isVoteRead.withLockedValue { $0 = true } })
-        }.wait()
+        try peerPort.enter { [isVoteRead] in .importing(vote) { isVoteRead.withLockedValue { $0 = true } } }
     }
 
     /// The reason for which the network could keep this member from serving after the import; nil if there is none.
@@ -185,7 +180,7 @@ struct ImportElection {
         var poll = makePoll()
         var others = [ImportVote]()
         // A member that cannot dial this one may still wait for a handshake.
-        let probe = try HandshakeProbe(as: files.vote, client: client, listen: listen)
+        let probe = try HandshakeProbe(as: files.vote, client: client, listen: peerPort.acceptRaft)
         defer { probe.close() }
         try publish(files.vote)
         while true {

@@ -3,11 +3,11 @@ import StorageFiles
 
 /// The result of inspecting the data directory before anything in it is opened.
 struct DataDirectorySurvey {
-    /// Whether the directory holds a member. If so, all bootstrap flags are ignored.
-    let holdsMember: Bool
-    /// Whether the directory belongs to a proxy. If so, the process runs as a proxy regardless of the flags.
-    let holdsProxy: Bool
+    let state: DirectoryState
     private(set) var notices: [StartupLogEvent] = []
+
+    /// Whether all bootstrap flags are ignored.
+    var holdsMember: Bool { state == .member || state == .etcd }
 
     /// - Throws: `.fatal` if this version cannot use the directory.
     init(_ directory: String, importsEtcd: Bool, hostEnvironment: HostEnvironment) throws(StartupError) {
@@ -29,21 +29,23 @@ struct DataDirectorySurvey {
                 "found invalid file/dir \(name) under data dir \(directory) (Ignore this if you are upgrading etcd)")
         }
         let files = names.contains("member") ? try Self.names(in: directory + "/member", hostEnvironment) : []
-        holdsProxy = names.contains("proxy")
-        if holdsProxy {
+        if names.contains("proxy") {
             // When etcd falls back to a proxy it leaves a member directory without a log, and then does not restart.
             // Tolerate that.
             guard !files.contains("log.db"), !files.contains("wal") else {
                 throw .fatal("invalid datadir. Both member and proxy directories exist.")
             }
-            holdsMember = false
+            state = .proxy
             return
         }
         let isImporting = files.contains("import") || names.contains("member.import") && !names.contains("member")
-        let holdsOurs =
-            files.contains("log.db") || files.contains("wal-dir") && files.contains("tree.db") || isImporting
-        let holdsEtcd = DataDirectory(path: directory).holdsEtcdFiles
-        holdsMember = holdsOurs || holdsEtcd
+        let data = DataDirectory(path: directory)
+        // The log may be in a WAL directory.
+        let hasLog =
+            files.contains("log.db") || files.contains("wal-dir") && (files.contains("tree.db") || data.isInitialised)
+        let holdsOurs = hasLog || isImporting
+        let holdsEtcd = data.holdsEtcdFiles
+        state = holdsEtcd || isImporting ? .etcd : hasLog ? .member : .empty
         if holdsEtcd, !holdsOurs, !importsEtcd {
             throw .fatal(
                 "data dir \(directory) holds files of etcd (member/wal, member/snap); to convert them and keep the original, stop "

@@ -77,13 +77,13 @@ private struct LaunchAttempt {
             configuration.dataDirectory, importsEtcd: configuration.importsEtcd,
             hostEnvironment: hostEnvironment)
         notices += survey.notices
-        configuration.holdsProxy = survey.holdsProxy
+        configuration.directoryState = survey.state
         // An existing member stays a member. etcd ignores `--proxy` silently here.
         if survey.holdsMember { configuration.proxyMode = .off }
         notices += try StartupChecks.verifySupport(
             settings, isBootstrapping: !survey.holdsMember, memberDirectory: configuration.memberDirectory,
             hostEnvironment: hostEnvironment)
-        if survey.holdsMember || survey.holdsProxy {
+        if survey.state != .empty {
             let kind = survey.holdsMember ? "member" : "proxy"
             notices.log(.notice, "the server is already initialized as \(kind) before, starting as etcd \(kind)...")
         }

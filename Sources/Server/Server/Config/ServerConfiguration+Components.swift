@@ -16,11 +16,9 @@ import V3API
 
 /// The settings of each component, as far as they follow from the options.
 extension ServerConfiguration {
-    /// Without the IDs and the initial members.
     var replica: ReplicaConfiguration {
         var replica = ReplicaConfiguration(
-            name: name, peerURLs: initialAdvertisePeerURLs.map(\.text), clientURLs: advertiseClientURLs.map(\.text),
-            member: .none, cluster: ClusterID(0))
+            name: name, peerURLs: initialAdvertisePeerURLs.map(\.text), clientURLs: advertiseClientURLs.map(\.text))
         replica.program = MemberProgram(release: BuildVersion.etclite, etcdVersion: BuildVersion.etcdCompatibility)
         replica.makeMemberID = { urls, time in
             MemberID(MemberIdentity.member(peerURLs: urls, clusterName: "", time: time))

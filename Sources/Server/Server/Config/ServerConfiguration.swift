@@ -25,8 +25,8 @@ package struct ServerConfiguration: Equatable, Sendable {
     /// The peers that are asked to add this member to their cluster, as in etcd 0.4.6. Empty if unused.
     var joinPeers: [EndpointURL] = []
     var proxyMode = ProxyMode.off
-    /// The data directory belongs to a proxy, which overrides `proxyMode`.
-    var holdsProxy = false
+    /// As `launch` has found it.
+    var directoryState = DirectoryState.empty
 
     var name: String { settings.textOrDefault("name") }
     /// The member directory that etcd's log lines name.
@@ -54,7 +54,7 @@ package struct ServerConfiguration: Equatable, Sendable {
     /// Used unless `initialCluster` lists the initial members.
     var discovery: DiscoverySettings { DiscoverySettings(settings: settings) }
     /// Whether this process starts as a proxy. It may also become one later, if the discovered cluster is full.
-    var isProxy: Bool { proxyMode != .off || holdsProxy }
+    var isProxy: Bool { proxyMode != .off || directoryState == .proxy }
 
     /// Applied entries between two log compactions. As in etcd, 0 selects the default.
     var snapshotCount: UInt64 {

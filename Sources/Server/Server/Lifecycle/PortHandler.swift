@@ -10,7 +10,7 @@ final class PortHandler: HTTPResponder {
 
     func respond(to request: HTTPRequest, on exchange: HTTPExchange) { serve(request, exchange) }
 
-    /// Responds with 503 on the peer port until a joining member knows its ID, so that callers do not wait for it.
+    /// Responds with 503.
     static var unavailable: PortHandler { PortHandler { _, exchange in exchange.respond(.serviceUnavailable, nil) } }
 
     /// The handler for `--listen-client-urls` while `--listen-client-http-urls` is set.
@@ -23,28 +23,5 @@ final class PortHandler: HTTPResponder {
             exchange.respond(
                 .notFound, .text, body: .init(string: "404 page not found; use a URL of --listen-client-http-urls\n"))
         }
-    }
-}
-
-/// Queues requests on the peer port until its handler is ready, for at most the request timeout.
-///
-/// The port is bound early, so that an address conflict is detected before any data is written. Confined to the event
-/// loop.
-final class ReadyGate: HTTPResponder {
-    private var inner: (any HTTPResponder)?
-    private let queue: StartupQueue
-
-    init(loop: any EventLoop, timeoutMilliseconds: Int) {
-        queue = StartupQueue(loop: loop, timeoutMilliseconds: timeoutMilliseconds)
-    }
-
-    func open(_ responder: any HTTPResponder) {
-        inner = responder
-        queue.drain(to: responder)
-    }
-
-    func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
-        if let inner { return inner.respond(to: request, on: exchange) }
-        queue.enqueue(request, on: exchange) { _ in exchange.respond(.serviceUnavailable, nil) }
     }
 }

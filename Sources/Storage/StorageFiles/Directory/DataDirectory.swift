@@ -121,11 +121,16 @@ package final class DataDirectory {
         try lock()
         placement = try LogPlacement(self, in: walDirectory)
         for directory in [member, logDirectory] { try FileOperations.synchronize(directory, isStrict: true) }
-        try FileOperations.makeDirectories(transfer)
-        for name in FileOperations.names(in: transfer) { try FileOperations.remove(transfer + "/" + name) }
+        try emptyTransferDirectory()
         return FileOperations.names(in: path).filter {
             !["member", "proxy", "fixtures", "lost+found", "etcd-original", "former-members"].contains($0)
         }
+    }
+
+    /// Removes the unfinished copies of an earlier process.
+    package func emptyTransferDirectory() throws(StorageError) {
+        try FileOperations.makeDirectories(transfer)
+        for name in FileOperations.names(in: transfer) { try FileOperations.remove(transfer + "/" + name) }
     }
 
     /// Throws if a directory without a log has other files of a member. They may be the last copy of the keys, and an

@@ -45,3 +45,8 @@ package enum MarkerFile: String, CaseIterable {
         }
     }
 }
+
+extension DataDirectory {
+    /// Whether `--force-new-cluster` is to act at this start. It acts once, until a start without it.
+    package func isForceDue(_ isFlagSet: Bool) -> Bool { isFlagSet && !MarkerFile.forced.exists(in: self) }
+}

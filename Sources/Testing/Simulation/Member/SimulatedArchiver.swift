@@ -5,6 +5,7 @@ import StateStore
 import StateTransfer
 import StorageFiles
 import V2Store
+import Workers
 
 /// The history thread, with the real `Archiver`. Its long work runs in later steps, so that other events come in
 /// between.
@@ -33,7 +34,7 @@ final class SimulatedArchiver {
     var mailbox: ArchiveMailbox { archiver.mailbox }
     private var world: World { loop.world }
 
-    init(_ settings: HistorySettings, _ stores: OpenedMember, on loop: SimulatedLoop) {
+    init(_ settings: HistorySettings, _ stores: OpenedStores, on loop: SimulatedLoop) {
         self.loop = loop
         writer = HistoryWriter(directory: stores.directory.history, identity: stores.log.identity)
         var host = ArchiverHost(

@@ -60,7 +60,7 @@ final class SimulatedMember {
     var servesClients: Bool { isPublished && loop.host.reference == nil }
     private var world: World { loop.world }
 
-    init(_ stores: OpenedMember, on loop: SimulatedLoop) throws(StorageError) {
+    init(_ stores: OpenedStores, on loop: SimulatedLoop) throws(StorageError) {
         self.loop = loop
         startTime = loop.world.now
         log = stores.log
@@ -68,10 +68,13 @@ final class SimulatedMember {
         term = stores.log.hardState.term
         archiver = loop.world.settings.history.map { SimulatedArchiver($0, stores, on: loop) }
         archiver?.attach(stores.stateMachine, stores.stateWriter)
+        let stored = try stores.prepareReplica(isDiverged: loop.host.isDiverged) { _ in
+            loop.world.count("removals applied at the start")
+        }
         files = SimulatedFiles(loop, archiver?.mailbox)
         links = SimulatedLinks(loop)
         readPool = SimulatedReadPool(loop)
-        workerHost = SimulatedWorkerHost(loop, stores.termRuns)
+        workerHost = SimulatedWorkerHost(loop, stored.log.terms)
         var settings = WorkerSettings(stores.directory, drawnFrom: &loop.random)
         if let history = loop.world.settings.history { settings.flushDelay = history.flushDelay }
         flushWorker = FlushWorker(store: stores.stateWriter, settings, host: workerHost)
@@ -88,7 +91,7 @@ final class SimulatedMember {
             fail: { preconditionFailure("simulation: seed \(loop.world.seed): \(loop.id): \($0)") },
             onRemoved: { loop.world.schedule(after: 0, .heal(.membership, loop.id)) })
         replica = Replica(
-            loop.world.settings.configuration(of: loop.id), try stores.stored(isDiverged: loop.host.isDiverged),
+            loop.world.settings.configuration(of: loop.id), stored,
             host: host)
         reads = SimulatedReads(replica, loop, readPool)
     }
@@ -220,10 +223,9 @@ extension WorkerSettings {
 }
 
 extension SimulationSettings {
-    fileprivate func configuration(of id: MemberID) -> ReplicaConfiguration {
+    func configuration(of id: MemberID) -> ReplicaConfiguration {
         var configuration = ReplicaConfiguration(
-            name: "\(id)", peerURLs: World.member(id).peerURLs, clientURLs: ["http://\(id):2379"], member: id,
-            cluster: World.cluster)
+            name: "\(id)", peerURLs: World.member(id).peerURLs, clientURLs: ["http://\(id):2379"])
         configuration.heartbeatMilliseconds = core.heartbeatMilliseconds
         configuration.electionMilliseconds = core.electionMilliseconds
         configuration.coreSettings = core

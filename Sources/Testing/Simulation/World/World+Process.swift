@@ -5,6 +5,7 @@ import Repair
 import ReplicaCore
 import StateStore
 import StorageFiles
+import Workers
 
 /// The life cycle of hosts and their processes.
 extension World {
@@ -42,11 +43,7 @@ extension World {
         for host in hosts {
             do {
                 try FileOperations.makeDirectories(host.directory.member)
-                try LogStore.bootstrap(
-                    host.directory.log,
-                    identity: Identity(member: host.id, cluster: World.cluster, origin: "simulated"),
-                    members: members)
-                try FileOperations.synchronize(host.directory.member)
+                try host.directory.createLog(of: host.id, in: World.cluster, initialMembers: members)
             } catch {
                 checks.report("bootstrap", "\(error)")
             }
@@ -64,9 +61,7 @@ extension World {
         }
         do {
             try FileOperations.makeDirectories(host.directory.member)
-            try LogStore.join(
-                host.directory.log, identity: Identity(member: id, cluster: World.cluster, origin: "simulated, joined"))
-            try FileOperations.synchronize(host.directory.member)
+            try host.directory.createLog(of: id, in: World.cluster, initialMembers: nil)
         } catch {
             checks.report("joining", "\(error)")
         }
@@ -83,21 +78,12 @@ extension World {
         let process = MemberProcess(member: id, incarnation: hosts[slot].incarnation)
         do {
             guard try healIfMarked(hosts[slot]) else { return restart(id, after: 1_000_000) }
-            let stores = try OpenedMember(hosts[slot].directory)
-            if hosts[slot].isSuspect || stores.hasLostFrames && hosts[slot].reference == nil {
-                try compareWithHash(stores)
-            }
-            if !hosts[slot].isUnreliable {
-                if stores.hasLostFrames { count("starts with a gap in the WAL") }
-                if stores.wasVerifiedDespiteMarker {
-                    checks.report("start", "\(id) read its whole state without any corruption")
-                }
-            }
+            let stores = try openStores(of: hosts[slot])
             let member = try SimulatedMember(stores, on: SimulatedLoop(process, world: self, random: random.fork()))
             hosts[slot].member = member
             count("starts")
             if !hosts[slot].commitsEarly { count("starts as release 1.1") }
-            let last = stores.termRuns.last.index
+            let last = stores.log.tail.position.index
             traceEvent("\(id) starts: term \(member.term), last \(last), applied \(stores.stateMachine.applied.index)")
             checks.addToDigest(10, id.value, last.value, member.term.value)
             step(process) { $0.start() }
@@ -106,9 +92,26 @@ extension World {
         }
     }
 
+    /// Opens the stores as the server does, and checks how it went.
+    private func openStores(of host: SimulatedHost) throws(StorageError) -> OpenedStores {
+        try host.directory.emptyTransferDirectory()
+        // A full disk can leave no checkpoint marker.
+        let hadMarker = FileOperations.size(host.directory.stateDatabase + "-checkpoint") ?? 0 > 0
+        var wasVerified = false
+        let stores = try OpenedStores.open(host.directory, settings.configuration(of: host.id)) { event in
+            if case .verifyingStateDatabase = event { wasVerified = true }
+        }
+        let hasLostFrames = stores.stateWAL.isCorrupted
+        if host.isSuspect || hasLostFrames && host.reference == nil { try compareWithHash(stores) }
+        guard !host.isUnreliable else { return stores }
+        if hasLostFrames { count("starts with a gap in the WAL") }
+        if wasVerified, hadMarker { checks.report("start", "\(host.id) read its whole state without any corruption") }
+        return stores
+    }
+
     /// Checks a disk with flipped bits or lost frames: corruption that the startup checks missed must not have affected
     /// the state.
-    private func compareWithHash(_ stores: OpenedMember) throws(StorageError) {
+    private func compareWithHash(_ stores: OpenedStores) throws(StorageError) {
         let reader = try StateReader(path: stores.directory.stateDatabase, as: .reader)
         defer { reader.close() }
         let found = try StateSummary(reader).hash
