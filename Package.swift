@@ -347,7 +347,7 @@ let targets: [Target] = [
     tests(
         "ServerTests",
         [
-            "GoCompat", "TestCertificates", "OperatorText", "Server", "V3API", "ClientAPI", "Discovery", "TLS",
+            "Raft", "Members", "GoCompat", "TestCertificates", "OperatorText", "Server", "V3API", "ClientAPI", "Discovery", "TLS",
             "PeerTransport",
             "Codec", logging,
         ] + nio),

@@ -218,6 +218,84 @@ def replaced_member_returns_with_its_volume_and_a_removed_one_stays_out():
     assert cluster.voters(first).keys() == {first.name, second.name} and len(former_members(third)) == 1
 
 
+def replace_all(prefix):
+    """Rolls a wrong mount out to all three hosts. Returns the cluster, and the functions that correct each mount."""
+    cluster = Cluster(prefix, 3)
+    cluster.start()
+    cluster.expect_complete()
+    mounts = []
+    for member in cluster.members:
+        cluster.retired.add(cluster.voters(member)[member.name])
+        mounts.append(unmount(member))
+        member.start()
+        cluster.expect_complete()
+    return cluster, mounts
+
+
+def volumes_that_know_no_present_member_return_despite_a_lost_quorum():
+    cluster, mounts = replace_all("rollout")
+    first, second, third = cluster.members
+    cluster.retired.add(cluster.voters(first)[first.name])
+    third.kill()
+    mounts[0]()
+    first.start()
+    assert until(lambda: "this member was replaced, and waits" in first.log_since_start(), 120, 0.1), first.log()[-2000:]
+    assert first.is_running() and not former_members(first)
+    third.start()
+    cluster.expect_complete()
+    for member, mount in zip((second, third), mounts[1:]):
+        cluster.retired.add(cluster.voters(member)[member.name])
+        mount()
+        member.start()
+        cluster.expect_complete()
+    assert [len(former_members(member)) for member in cluster.members] == [1, 1, 1]
+
+
+def volume_with_an_empty_log_returns_unless_the_operator_has_removed_its_successor():
+    cluster = Cluster("blank", 3)
+    cluster.start()
+    cluster.expect_complete()
+    first, _, third = cluster.members
+    cluster.lose_volume(third)
+    die_at(third, "auto-join.created")
+    shutil.copytree(third.dir, third.dir + ".blank")
+    mount = unmount(third)
+    third.start()
+    cluster.expect_complete()
+    cluster.retired.add(cluster.voters(first)[third.name])
+    mount()
+    third.start()
+    cluster.expect_complete()
+    assert len(glob.glob(third.dir + "/former-members/*")) == 1
+    first.v3("cluster/member/remove", ID=cluster.voters(first)[third.name])
+    assert third.process.wait(120) == 0
+    shutil.rmtree(third.dir)
+    os.rename(third.dir + ".blank", third.dir)
+    third.start()
+    assert third.process.wait(120) == 0, third.log()[-2000:]
+    assert len(cluster.voters(first)) == 2 and os.path.exists(third.dir + "/member/log.db")
+
+
+def learner_that_a_lagging_follower_does_not_know_keeps_running():
+    cluster = Cluster("lagging", 3, "--strict-reconfig-check=false")
+    cluster.start()
+    cluster.expect_complete()
+    *others, follower = cluster.members
+    follower.kill()
+    cluster.grow(4)
+    learner = cluster.members[3]
+    die_at(learner, "auto-join.created")
+    for member in others:
+        member.kill()
+    for member in follower, learner:
+        member.start()
+    # It asks once a second.
+    assert not until(lambda: not learner.is_running() or "removed" in learner.log_since_start(), 4), learner.log()[-2000:]
+    cluster.start()
+    cluster.expect_complete()
+    assert not former_members(learner)
+
+
 def exchanged_addresses_count_as_silence():
     cluster = Cluster("address", 3)
     cluster.start()
@@ -426,6 +504,9 @@ SCENARIOS = (
     operator_ends_a_founding_with_a_shorter_list,
     operator_ends_a_founding_by_force_but_not_by_dropping_the_flag,
     replaced_member_returns_with_its_volume_and_a_removed_one_stays_out,
+    volumes_that_know_no_present_member_return_despite_a_lost_quorum,
+    volume_with_an_empty_log_returns_unless_the_operator_has_removed_its_successor,
+    learner_that_a_lagging_follower_does_not_know_keeps_running,
     exchanged_addresses_count_as_silence,
     newcomer_enters_no_other_cluster,
     member_that_is_listed_alone_founds_nothing_while_others_call,

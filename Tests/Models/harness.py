@@ -1,7 +1,8 @@
 """Starts members and calls them over HTTP, for the model checks and the conformance kits.
 
 ETCLITE_BIN names the directory of the programs; the default is the build of tools/test. With ETCLITE_KEEP=1, the data
-directories and the logs stay after the run.
+directories and the logs stay after the run. ETCLITE_PREVIOUS names the directory of an earlier release, which the second
+member of each cluster then runs.
 """
 import atexit
 import base64
@@ -20,6 +21,7 @@ import time
 
 BIN = os.environ.get("ETCLITE_BIN") or pathlib.Path(__file__).resolve().parents[2] / ".build/unoptimized/release/programs"
 SERVER, CTL, UTL = (os.path.join(BIN, name) for name in ("etclite", "etclitectl", "etcliteutl"))
+PREVIOUS = os.environ.get("ETCLITE_PREVIOUS")
 if not os.path.exists(SERVER):
     sys.exit(f"error: {SERVER} does not exist; run tools/test, or set ETCLITE_BIN")
 
@@ -131,7 +133,7 @@ class Member(Client):
         self.dir = os.path.join(SCRATCH, name)
         self.environment = {k: v for k, v in os.environ.items() if not k.startswith(("ETCD_", "ETCLITE_"))} | environment
         self.command = [
-            SERVER,
+            os.path.join(PREVIOUS, "etclite") if PREVIOUS and list(peer_urls)[1:2] == [name] else SERVER,
             f"--name={name}",
             f"--data-dir={self.dir}",
             f"--listen-client-urls={self.url}",

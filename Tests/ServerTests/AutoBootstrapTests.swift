@@ -1,3 +1,6 @@
+import Members
+import PeerTransport
+import Raft
 import Testing
 
 @testable import Server
@@ -40,6 +43,17 @@ import Testing
     @Test func voterOfReleaseOnePointOneEndsTheFounding() {
         #expect(Self.decide(.provisional, voters: ["a", "b"], Self.member(nil), nil) == .advance(to: .established))
         #expect(Self.decide(.provisional, voters: ["a"], Self.member(nil), nil) != .advance(to: .established))
+    }
+
+    @Test func onlyARecordOfThisVeryIDInItsOwnClusterConfirmsARemoval() {
+        let own = PeerIdentity(
+            cluster: ClusterID(Self.cluster), member: MemberID(7), program: MemberProgram(etcdVersion: ""), importID: 1)
+        func confirms(cluster: UInt64? = Self.cluster, _ removal: JoinStatus.Removal?) -> Bool {
+            JoinStatus(cluster: cluster, isLeader: true, removal: removal).confirmsRemoval(of: own)
+        }
+        #expect(confirms(.init(member: 7, importID: 1)) && confirms(.init(member: 7, importID: 0)))
+        #expect(!confirms(nil) && !confirms(.init(member: 8, importID: 1)) && !confirms(.init(member: 7, importID: 2)))
+        #expect(!confirms(cluster: 6, .init(member: 7, importID: 1)) && !confirms(cluster: nil, .init(member: 7, importID: 1)))
     }
 
     @Test func confirmedMemberNeverGivesUp() {

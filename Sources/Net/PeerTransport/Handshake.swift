@@ -17,6 +17,9 @@ package struct PeerIdentity: Equatable, Sendable {
         self.program = program
         self.importID = importID
     }
+
+    /// The logs of two imports can have different entries with the same index and term, which Raft cannot detect.
+    package func isOfAnotherImport(than other: UInt64) -> Bool { importID != other && importID != 0 && other != 0 }
 }
 
 /// The first frame that each side sends on a peer connection.

@@ -207,8 +207,7 @@ package final class PeerLinks {
                 "incompatible version: protocol \(handshake.protocolVersion), local \(Handshake.protocolVersion)")
         }
         if handshake.cluster != identity.cluster { return HandshakeRejection(.clusterMismatch, "cluster ID mismatch") }
-        // Their logs can have different entries with the same index and term, which Raft cannot detect.
-        if handshake.importID != identity.importID, handshake.importID != 0, identity.importID != 0 {
+        if identity.isOfAnotherImport(than: handshake.importID) {
             return HandshakeRejection(
                 .other,
                 "the two members are from different imports of etcd; replace the one on which the import was not undone"

@@ -87,7 +87,10 @@ struct ClusterMembership {
         pendingAdditions[id] != nil || all.contains { $0.id == id && !$0.isRemoved }
     }
 
-    var isLocalRemovalApplied: Bool { all.contains { $0.id == localID && $0.isRemoved } }
+    /// Whether the removal is applied, and so certain to be committed.
+    func hasRemoved(_ id: MemberID) -> Bool { all.contains { $0.id == id && $0.isRemoved } }
+
+    var isLocalRemovalApplied: Bool { hasRemoved(localID) }
 
     /// Returns the member list for clients, ordered by ID.
     ///
@@ -205,7 +208,7 @@ struct ClusterMembership {
     mutating func checkHandshake(of peer: MemberID, running program: MemberProgram) -> HandshakeRejection? {
         // Unknown members are accepted: one may have joined while this member was down, and may be the leader now (Raft
         // thesis, §4.1).
-        if all.contains(where: { $0.id == peer && $0.isRemoved }) {
+        if hasRemoved(peer) {
             return HandshakeRejection(.senderRemoved, "removed member")
         }
         guard program.latestFormat >= format else {

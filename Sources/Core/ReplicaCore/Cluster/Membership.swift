@@ -21,6 +21,8 @@ package final class Membership: ReplicaComponent {
     package var records: [MemberRecord] { state.records(raftConfiguration: raft.configuration) }
     package var isLearner: Bool { state.isLearner }
 
+    package func hasRemoved(_ member: MemberID) -> Bool { state.hasRemoved(member) }
+
     // MARK: Peers
 
     func send(_ messages: [PeerMessage]) { for message in messages { network.send(message) } }
@@ -96,7 +98,10 @@ package final class Membership: ReplicaComponent {
     }
 
     /// Handles a peer's report that this member was removed. Only a known member can make this one exit permanently.
-    func handleRemoval(reportedBy member: MemberID) { if state.isKnown(member) { exitAfterRemoval(after: nil) } }
+    func handleRemoval(reportedBy member: MemberID) { if state.isKnown(member) { handleRemoval() } }
+
+    /// Handles a proof that this member was removed.
+    package func handleRemoval() { exitAfterRemoval(after: nil) }
 
     /// Exits because this member was removed from the cluster.
     ///

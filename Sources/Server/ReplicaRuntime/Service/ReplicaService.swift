@@ -151,6 +151,12 @@ package final class ReplicaService: @unchecked Sendable {
     /// Makes the member check its state, because a copy of it has proved to be corrupt. Called on the loop.
     package func suspect(because reason: String) { onLoop.quarantine.suspect(because: reason) }
 
+    /// Whether this member has applied the removal of another.
+    package func hasRemoved(_ member: UInt64) -> Bool { onLoop.membership.hasRemoved(MemberID(member)) }
+
+    /// Stops this member, because its cluster has removed it; see `onRemoved`. Called on the loop.
+    package func handleRemoval() { onLoop.membership.handleRemoval() }
+
     package var status: ReplicaStatus { onLoop.statistics.status }
     package var memberChanges: MemberChanges { onLoop.memberChanges }
     package var accounts: Accounts { onLoop.accounts }

@@ -21,17 +21,19 @@ struct InitialMembers: Codable, Equatable, Sendable {
     var items: [String] { peerURLs.flatMap { name, urls in urls.map { "\(name)=\($0)" } }.sorted() }
 
     /// Returns one answer for each other member, sorted by name.
-    func askOthers(using client: PeerClient) async -> [Answer] {
+    ///
+    /// - Parameter member: Asks whether this member was removed.
+    func askOthers(about member: UInt64? = nil, using client: PeerClient) async -> [Answer] {
         let others = peerURLs.keys.filter { $0 != own.name }
-        return await PeerClient.responses(of: others) { await ask($0, using: client) }.sorted { $0.name < $1.name }
+        return await PeerClient.responses(of: others) { await ask($0, about: member, using: client) }.sorted { $0.name < $1.name }
     }
 
-    func ask(_ name: String, using client: PeerClient) async -> Answer {
+    func ask(_ name: String, about member: UInt64? = nil, using client: PeerClient) async -> Answer {
         var answer = Answer(name: name)
         for url in peerURLs[name, default: []] where answer.status == nil {
             answer.url = url
             do {
-                let status = try await client.joinStatus(at: url)
+                let status = try await client.joinStatus(at: url, about: member)
                 if let mismatch = mismatch(of: status, askedAs: name) {
                     answer.failure = "\(url) leads to \(mismatch)"
                 } else {

@@ -38,7 +38,11 @@ final class JoinEndpoint: HTTPResponder {
 
     func respond(to request: HTTPRequest, on exchange: HTTPExchange) {
         guard request.target == JoinStatus.path else { return next.respond(to: request, on: exchange) }
-        if request.verb == .get { return exchange.respond(encoding: ownStatus) }
+        if request.verb == .get {
+            var status = ownStatus
+            status.removal = removal(askedBy: request)
+            return exchange.respond(encoding: status)
+        }
         guard request.verb == .post, !request.values(of: JoinRequest.field).isEmpty,
             request.body.readableBytes <= Self.maxRequestBytes,
             let join = try? CheckedJSON.decode(JoinRequest.self, from: Array(request.body.readableBytesView)),
@@ -78,6 +82,13 @@ final class JoinEndpoint: HTTPResponder {
             sender: sender, cluster: status.clusterID, isLeader: status.isLeader, stage: stage,
             unreachable: unreachable, ifEmpty: ifEmpty
         )
+    }
+
+    private func removal(askedBy request: HTTPRequest) -> JoinStatus.Removal? {
+        guard let member = request.values(of: JoinStatus.memberField).first.flatMap({ UInt64($0, radix: 16) }),
+            replica.hasRemoved(member), let own = replica.peerLinks?.identity
+        else { return nil }
+        return JoinStatus.Removal(member: member, importID: own.importID)
     }
 
     private func obstacle(to join: JoinRequest, replacing lost: MemberRecord?) -> String? {

@@ -2,6 +2,7 @@ import FoundationEssentials
 import GoCompat
 import HTTPTransport
 import NIOCore
+import PeerTransport
 
 /// The flags by which a member is recognized at its peer port.
 struct JoinIdentity: Codable, Equatable, Sendable {
@@ -15,6 +16,9 @@ struct JoinIdentity: Codable, Equatable, Sendable {
 /// The response to `GET /etclite/join` on the peer port. See docs/architecture/auto-join.md.
 struct JoinStatus: Codable, Equatable, Sendable {
     static let path = "/etclite/join"
+    /// A field of the request, with the caller's ID in hexadecimal. It asks whether that member was removed. Earlier
+    /// releases ignore it.
+    static let memberField = "Etclite-Member"
 
     /// Nil from a member of 1.1.
     var sender: JoinIdentity?
@@ -35,6 +39,21 @@ struct JoinStatus: Codable, Equatable, Sendable {
     var hasRootPassword: Bool?
     /// Of a member with data, from 1.3 on: the flags with which it would start if it were empty.
     var ifEmpty: JoinFlags?
+    /// From 1.3 on: set if the sender has applied the removal of the member that `memberField` names.
+    var removal: Removal?
+
+    struct Removal: Codable, Equatable, Sendable {
+        let member: UInt64
+        /// The sender's `PeerIdentity.importID`.
+        let importID: UInt64
+    }
+
+    /// Whether this member's own cluster has recorded this very ID as removed. A removal ends a process for good, so
+    /// nothing less counts: a follower that lags does not know a new member either.
+    func confirmsRemoval(of identity: PeerIdentity) -> Bool {
+        guard let removal, cluster == identity.cluster.value else { return false }
+        return removal.member == identity.member.value && !identity.isOfAnotherImport(than: removal.importID)
+    }
 }
 
 /// The flags on which `JoiningMember.decide` depends.
@@ -83,8 +102,10 @@ extension PeerClient {
         let description = "it runs without --auto-join; restart it with that flag"
     }
 
-    func joinStatus(at url: String) async throws -> JoinStatus {
-        let response = try await get(JoinStatus.path, at: url)
+    /// - Parameter member: Asks whether this member was removed.
+    func joinStatus(at url: String, about member: UInt64? = nil) async throws -> JoinStatus {
+        let headers: HTTPClientHeaders = member.map { [JoinStatus.memberField: MemberIdentity.text($0)] } ?? [:]
+        let response = try await get(JoinStatus.path, at: url, headers: headers)
         guard response.status == 200 else {
             if response.status == 404 { throw NoAutoJoin() }
             throw ResponseError(description: "status \(response.status)")

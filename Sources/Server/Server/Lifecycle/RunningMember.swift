@@ -127,6 +127,7 @@ final class RunningMember: @unchecked Sendable {
                 joinEndpoint = JoinEndpoint(
                     service, listed: listed, stage: stage, client: context.peerClient, next: handler)
                 joinEndpoint?.ifEmpty = JoinFlags(configuration)
+                RemovalInquiry(service, listed: listed, client: context.peerClient).scheduleRound()
             }
             try ports.clients.attach(service)
             return .serving(joinEndpoint ?? handler, raft: service.peerLinks?.secondaryProtocol)

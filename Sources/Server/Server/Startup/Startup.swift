@@ -253,6 +253,7 @@ final class Startup {
             if configuration.forceNewCluster { try MarkerFile.forced.create(in: directory) }
             try directory.createLog(of: id, in: clusterID, initialMembers: cluster.isJoining ? nil : members)
         }
+        Failpoint.hit("auto-join.created")
         ReplicaLog().write(cluster.isJoining ? .joining(id, cluster: clusterID) : .founded(id, cluster: clusterID))
         files.isNew = true
         if cluster.isJoining { files.joinPeers = members }
