@@ -212,6 +212,33 @@ struct TornTailTests {
         }
     }
 
+    /// The file's time is recent in all cases, as it is for a volume that another host has taken over after a power cut.
+    @Test func earlierSaltsBeyondTheIndexAreATornWriteButAFlippedSaltIsCorruption() throws {
+        let source = directory.file("salts.db")
+        try Logs.createSmall(source)
+        let store = try LogStore(source)
+        try store.write(nil, [Logs.entry(1)])
+        let salts = try Logs.walBytes(source) + 8
+        let earlierIndex = try Files.read(source + "-shm")
+        try store.write(nil, [Logs.entry(2)])
+        let sound = try DiskImage(of: source, withIndex: true)
+        func isCorrupted(flipping bytes: [Int], index: [UInt8]?) throws -> Bool {
+            var image = sound
+            for byte in bytes { image.wal[salts + byte] ^= 1 }
+            if let index { image.index = index }
+            try image.restore(to: path)
+            return try WALFile.inspect(path + "-wal").isCorrupted
+        }
+        for index in [nil, earlierIndex, []] {
+            for byte in 0..<8 { #expect(try isCorrupted(flipping: [byte], index: index), "byte \(byte)") }
+        }
+        #expect(try isCorrupted(flipping: [3, 7], index: nil), "the index has the transaction")
+        for index in [earlierIndex, []] {
+            #expect(try !isCorrupted(flipping: [3, 7], index: index))
+            #expect(try LogStore(path).tail.position.index == 1)
+        }
+    }
+
     @Test("Frames that a failed transaction left after a torn one are not corruption, despite current salts")
     func leftoversOfFailedTransactionAreNotCorruption() throws {
         let source = directory.file("leftovers.db")

@@ -20,14 +20,14 @@ import SQLite
 /// power. Dropping it loses a transaction only if a bit flipped exactly there, and `Verification` still detects the
 /// loss of applied entries. So the transaction is dropped, and this is logged.
 ///
-/// If the file was written since boot, however, no power was lost. A kill can leave the same pattern, but only in a
-/// frame that the WAL index (`-shm`) does not have yet. So in a frame that the index has, a checksum that is off by a
+/// If the file was written since boot, however, no power was lost, unless the volume has come from another host. That
+/// and a kill can leave the same pattern, but only in a frame that the WAL index (`-shm`) does not have yet. So in a frame that the index has, a checksum that is off by a
 /// single word counts as a bit flip. Without an index, `LogEndMarker` shows whether acknowledged entries were dropped.
 package enum WALFile {
     package enum Verdict: Equatable, Sendable {
         /// The WAL is valid. `frames` counts the frames of committed transactions.
         case intact(frames: Int)
-        /// The WAL ends with an unfinished, unacknowledged transaction, which SQLite drops.
+        /// The WAL ends with an incomplete transaction, which SQLite drops.
         case torn(frames: Int, droppedFrames: Int)
         case corrupted(location: String, reason: String)
 
@@ -307,9 +307,13 @@ package enum WALFile {
 
     /// The reason why an invalid frame cannot be a torn write, given that no power was lost; nil if it can be one.
     private static func corruptionReason(_ frame: Frame, _ link: Link, indexedFrames: Int?) -> String? {
-        if link.continuesChain { return "its salts are wrong, but its checksum is correct" }
+        let isIndexed = frame.number < indexedFrames ?? 0
+        if link.continuesChain {
+            // A torn write can leave the first half of an earlier generation's header, with both of its salts.
+            return isIndexed || frame.hasOneCurrentSalt ? "its salts are wrong, but its checksum is correct" : nil
+        }
         // The index may be ahead of the WAL in a copy of a running member, so it does not decide alone.
-        guard frame.hasCurrentSalts, frame.number < indexedFrames ?? 0,
+        guard frame.hasCurrentSalts, isIndexed,
             link.computed.differsByOneWord(from: link.stored, words: 2 + frame.pageBytes / 4)
         else { return nil }
         return "its checksum is off by a single word, which indicates corruption rather than a torn write"
@@ -364,13 +368,17 @@ package enum WALFile {
         let isBigEndian: Bool
         /// Whether the frame belongs to the current WAL generation.
         let hasCurrentSalts: Bool
+        /// Whether only one of them is current. They lie in one sector, so no torn write can cause that.
+        let hasOneCurrentSalt: Bool
 
         init(_ number: Int, _ bytes: [UInt8], _ header: Header) {
             assert(bytes.count == frameHeaderBytes + header.pageBytes, "wal: a frame is read whole or not at all")
             self.number = number
             self.bytes = bytes
             isBigEndian = header.isBigEndian
-            hasCurrentSalts = word(bytes, 8) == header.salts.0 && word(bytes, 12) == header.salts.1
+            let isCurrent = (word(bytes, 8) == header.salts.0, word(bytes, 12) == header.salts.1)
+            hasCurrentSalts = isCurrent.0 && isCurrent.1
+            hasOneCurrentSalt = isCurrent.0 != isCurrent.1
         }
 
         var page: UInt32 { word(bytes, 0) }
