@@ -126,6 +126,10 @@ def unusable_file_stops_the_founding_until_it_is_corrected():
             FILE.write_text(text)
         member.start()
         assert member.process.wait(120) == 1 and reason in member.log_since_start(), member.log()[-2000:]
+    # It does not wait for the others first.
+    first, *_ = members("early", 3, FLAG)
+    first.start()
+    assert first.process.wait(120) == 1 and "line break" in first.log(), first.log()[-2000:]
     FILE.write_text("hidden")
     start_closed(member)
     assert is_root(member, "root", "hidden") and "hidden" not in member.log()

@@ -24,7 +24,7 @@ struct ComponentSettingsTests {
             "header-timeout=2000 body-timeout=3000 idle-timeout=4000 max-concurrent-streams=5 max-txn-ops=6")
         let http = server.httpLimits
         #expect([http.headTimeoutSeconds, http.bodyTimeoutSeconds, http.idleTimeoutSeconds] == [2, 3, 4])
-        #expect(server.grpcLimits.maxCalls == 5)
+        #expect(server.grpcLimits.announcedMaxCalls == 5 && server.grpcLimits.maxCalls > 5)
         #expect(server.clientAPI.v3.maxJSONCalls == 5)
         #expect(server.clientAPI.v3.maxTxnOps == 6)
     }

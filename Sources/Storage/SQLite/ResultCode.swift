@@ -14,5 +14,6 @@ package enum ResultCode {
     static let ioErrorDirectoryFsync: Int32 = SQLITE_IOERR | 5 << 8
     static let ioErrorTruncate: Int32 = SQLITE_IOERR | 6 << 8
     static let ioErrorSharedMemorySize: Int32 = SQLITE_IOERR | 19 << 8
+    static let ioErrorSharedMemoryMap: Int32 = SQLITE_IOERR | 21 << 8
     static let constraintPrimaryKey: Int32 = SQLITE_CONSTRAINT | 6 << 8
 }

@@ -34,6 +34,10 @@ package struct SQLiteResult: CustomStringConvertible, Sendable {
     /// is the only likely cause.
     private var isWALIndexOutOfSpace: Bool { extendedCode == ResultCode.ioErrorSharedMemorySize }
 
+    /// Whether the WAL index (`-shm`) could not be mapped, although there was memory. 9p and some FUSE file systems have
+    /// no shared, writable mappings.
+    var lacksSharedMappings: Bool { extendedCode == ResultCode.ioErrorSharedMemoryMap && systemError != ENOMEM }
+
     /// `EFBIG` comes from the process's file size limit, `ulimit -f`.
     package static func isOutOfSpace(systemError: Int32) -> Bool { [ENOSPC, EDQUOT, EFBIG].contains(systemError) }
 
@@ -58,6 +62,7 @@ package struct SQLiteResult: CustomStringConvertible, Sendable {
         text += ")"
         // The error code alone would not tell an operator how serious this is.
         if isFailedSync { text += ": the disk has failed to store what was written" }
+        if lacksSharedMappings { text += ": its file system cannot map a file for shared writing, which SQLite needs" }
         if let sql { text += " in: \(sql)" }
         return text
     }

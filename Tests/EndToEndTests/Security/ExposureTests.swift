@@ -31,7 +31,7 @@ struct ExposureTests {
         let testDir = try TestDirectory()
         let server = try Server(testDir("data"))
         try #require(try server.client().request("GET", "/etclite/backup").isSuccess)
-        try #require(try server.client().request("POST", "/v3/maintenance/snapshot", json: "{}").isSuccess)
+        try #require(try server.client().request("POST", "/v3/maintenance/snapshot", json: "").isSuccess)
         for route in ["/etclite/backup", "Maintenance.Snapshot"] {
             #expect(
                 eventually(within: 10) {

@@ -4,7 +4,8 @@ package struct GRPCLimits: Sendable {
     package var maxMessageBytes = 2 << 20
     /// Limit on concurrent calls per connection, including cancelled ones that the responder still holds.
     package var maxCalls = 16_384
-    /// `--max-concurrent-streams`. Clients that are told a limit let further calls wait.
+    /// `--max-concurrent-streams`. Clients that are told a limit let further calls wait. nghttp2 enforces it,
+    /// and does not count cancelled calls (RFC 9113 §5.1.2).
     package var announcedMaxCalls: Int?
     /// Size limit of the request headers.
     package var maxHeaderListBytes = 64 << 10

@@ -44,7 +44,7 @@ final class PlainStream: HTTP2StreamHandler, HTTPCarrier {
         let exchange = HTTPExchange(for: request.verb, over: self, on: listener)
         self.exchange = exchange
         exchange.begin(request, body: length)
-        if exchange.wantsBody, request.values(of: "expect") == ["100-continue"] {
+        if exchange.wantsBody, request.expectation == .interimResponse {
             stream.sendHeaders([(":status", String(HTTPStatus.continue.code))])
         }
         updateMemoryCharge(exactly: false)

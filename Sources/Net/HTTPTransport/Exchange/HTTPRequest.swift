@@ -120,6 +120,18 @@ package struct HTTPRequest {
         return head.fields.filter { $0.name.lowercased() == name }.map { String(escapingNonASCII: $0.value.utf8) }
     }
 
+    /// The meaning of the `Expect` fields (RFC 9110 §10.1.1).
+    package enum Expectation { case none, interimResponse, unsupported }
+
+    package var expectation: Expectation {
+        var expectation = Expectation.none
+        for (name, value) in head.fields where name.equalsIgnoringCase("expect") && !value.isEmpty {
+            guard value.equalsIgnoringCase("100-continue") else { return .unsupported }
+            expectation = .interimResponse
+        }
+        return expectation
+    }
+
     private func value(of field: HTTPField) -> String? { head.fields.first { field.isNamed($0.name) }?.value }
 }
 

@@ -29,11 +29,11 @@ struct RequestHead {
                 guard value.equalsIgnoringCase("chunked") else { throw .unsupportedTransferCoding }
                 guard !isHTTP10 else { throw .malformed }
                 bodyLength = .unknown
-            } else if name.equalsIgnoringCase("expect"), !value.isEmpty {
-                guard value.equalsIgnoringCase("100-continue") else { throw .unsupportedExpectation }
-                expectsContinue = !isHTTP10
             }
         }
+        let expectation = request.expectation
+        guard expectation != .unsupported else { throw .unsupportedExpectation }
+        expectsContinue = expectation == .interimResponse && !isHTTP10
         guard hostCount == 1 || hostCount == 0 && isHTTP10 else { throw .malformed }
     }
 

@@ -132,7 +132,6 @@ extension ServerConfiguration {
         func seconds(_ name: String) -> Int { Int((Double(settings.duration(name)) / 1e9).rounded(.up)) }
         var limits = GRPCLimits()
         if (1..<limits.maxCalls).contains(maxConcurrentStreams) {
-            limits.maxCalls = maxConcurrentStreams
             limits.announcedMaxCalls = maxConcurrentStreams
         }
         limits.maxMessageBytes = clientAPI.v3.maxMessageBytes

@@ -76,6 +76,10 @@ struct NextStep {
             let paths = directory.isLogOnStateDisk ? path : "\(path) \(quoted(directory.logDirectory))"
             return NextStep("Free some space and start again. To see how much is left", run: "df -h \(paths)")
         case .locked(let file): return NextStep("To find that program", run: "fuser -v \(quoted(file))")
+        case .sqlite where error.lacksSharedMappings:
+            return NextStep(
+                "Choose a directory on another file system, such as ext4 or XFS. To see the type of this one",
+                run: "findmnt -T \(quoted(directory.logDirectory))")
         case .removed, .sqlite, .failed:
             return NextStep("Once the cause is fixed, to verify the files", run: "etcliteutl verify \(path)")
         case .rejected, .newerFormat:

@@ -80,6 +80,7 @@ final class ObserveCall: RequestStream {
     private let concurrency: Concurrency
     private let caller: Caller
     private let responseStream: any ResponseStream
+    private var hasRequest = false
     private var prefix: [UInt8]?
     private let admission: EventAdmission
     /// Whether a value could not be sent. The call then keeps and watches nothing, and reads the latest value when it
@@ -95,7 +96,7 @@ final class ObserveCall: RequestStream {
     }
 
     func receive(_ message: ByteBuffer) {
-        guard prefix == nil else { return }
+        guard !exchange(&hasRequest, with: true) else { return }
         do throws(V3Error) {
             prefix = Concurrency.prefix(Array(try V3electionpb_LeaderRequest(decoding: message).name))
             guard caller.keepRequest() else { throw .tooManyRequests }
@@ -104,6 +105,9 @@ final class ObserveCall: RequestStream {
             responseStream.finish(error)
         }
     }
+
+    /// An empty body is a request without fields.
+    func inputEnded() { receive(ByteBuffer()) }
 
     private func readLeader() {
         guard let prefix, !caller.isCancelled else { return }

@@ -19,10 +19,14 @@ enum HealthService {
 /// `Health.Watch`: sends the status once, since it cannot change while the stream is open.
 final class HealthWatchCall: RequestStream {
     private let responseStream: any ResponseStream
+    private var hasRequest = false
 
     init(_ responseStream: any ResponseStream) { self.responseStream = responseStream }
 
+    func inputEnded() { if !hasRequest { responseStream.finish(.noRequest) } }
+
     func receive(_ message: ByteBuffer) {
+        hasRequest = true
         do throws(V3Error) {
             responseStream.send(
                 HealthService.state(isKnown: try Grpc_Health_V1_HealthCheckRequest(decoding: message).service.isEmpty))

@@ -81,6 +81,9 @@ final class SnapshotCall: RequestStream {
         }
     }
 
+    /// An empty body is a request without fields.
+    func inputEnded() { receive(ByteBuffer()) }
+
     func responsesBecameWritable() { sendNext() }
 
     private func begin(_ copy: BackupCopy) {
