@@ -81,10 +81,10 @@ extension SharedMVCCEvent {
             ProtobufSize.field(event.isDeletion) + ProtobufSize.message(state.encodedBytes)
             + (previous.map { ProtobufSize.message($0.encodedBytes) } ?? 0)
         var buffer = ByteBufferAllocator().buffer(capacity: ProtobufSize.message(bytes))
-        buffer.writeMessageHead(11, bytes: bytes)
-        buffer.writeField(1, event.isDeletion)
-        buffer.writeKeyValue(2, state)
-        if let previous { buffer.writeKeyValue(3, previous) }
+        buffer.writeMessageHead(Field.WatchResponse.events, bytes: bytes)
+        buffer.writeField(Field.Event.type, event.isDeletion)
+        buffer.writeKeyValue(Field.Event.kv, state)
+        if let previous { buffer.writeKeyValue(Field.Event.prevKV, previous) }
         return buffer
     }
 }

@@ -73,10 +73,10 @@ extension OperationResult {
     /// The field number in `ResponseOp`.
     private var field: UInt8 {
         switch self {
-        case .range: 1
-        case .put: 2
-        case .deleted: 3
-        case .txn: 4
+        case .range: Field.ResponseOp.range
+        case .put: Field.ResponseOp.put
+        case .deleted: Field.ResponseOp.deleteRange
+        case .txn: Field.ResponseOp.txn
         }
     }
 
@@ -104,17 +104,17 @@ extension OperationResult {
         buffer.writeHeader(header)
         switch self {
         case .range(let result): buffer.writeRange(result, isLast: true)
-        case .put(let previous): if let previous { buffer.writeKeyValue(2, previous) }
+        case .put(let previous): if let previous { buffer.writeKeyValue(Field.PutResponse.prevKV, previous) }
         case .deleted(let count, let previous):
-            buffer.writeField(2, count)
-            for state in previous { buffer.writeKeyValue(3, state) }
+            buffer.writeField(Field.DeleteRangeResponse.deleted, count)
+            for state in previous { buffer.writeKeyValue(Field.DeleteRangeResponse.prevKVs, state) }
         case .txn(let succeeded, let results):
-            buffer.writeField(2, succeeded)
+            buffer.writeField(Field.TxnResponse.succeeded, succeeded)
             for result in results {
                 let inner = result.innerHeader(before: before, &hasChanged)
                 var sized = hasChanged
                 let length = result.bytes(inner, before: before, &sized)
-                buffer.writeMessageHead(3, bytes: ProtobufSize.message(length))
+                buffer.writeMessageHead(Field.TxnResponse.responses, bytes: ProtobufSize.message(length))
                 buffer.writeMessageHead(result.field, bytes: length)
                 result.write(into: &buffer, inner, before: before, &hasChanged)
             }
@@ -132,20 +132,20 @@ extension ByteBuffer {
     /// Writes the header as field 1 of a response.
     mutating func writeHeader(_ header: V3Header) {
         writeWithOutputRawSpan(minimumWritableBytes: header.fieldBytes) { out in
-            out.append(messageHead: 1, bytes: header.bytes)
-            out.append(field: 1, header.cluster)
-            out.append(field: 2, header.member)
-            out.append(field: 3, header.revision)
-            out.append(field: 4, header.term)
+            out.append(messageHead: Field.Response.header, bytes: header.bytes)
+            out.append(field: Field.ResponseHeader.clusterID, header.cluster)
+            out.append(field: Field.ResponseHeader.memberID, header.member)
+            out.append(field: Field.ResponseHeader.revision, header.revision)
+            out.append(field: Field.ResponseHeader.raftTerm, header.term)
         }
     }
 
     /// Writes fields of a `RangeResponse`.
     mutating func writeRange(_ result: RangeResult, isLast: Bool) {
-        result.keyValues.forEachBorrowed { writeKeyValue(2, $0) }
+        result.keyValues.forEachBorrowed { writeKeyValue(Field.RangeResponse.kvs, $0) }
         guard isLast else { return }
-        writeField(3, result.hasMore)
-        writeField(4, result.count)
+        writeField(Field.RangeResponse.more, result.hasMore)
+        writeField(Field.RangeResponse.count, result.count)
     }
 
     mutating func writeKeyValue(_ field: UInt8, _ state: KeyValue) { state.withBorrowed { writeKeyValue(field, $0) } }
@@ -154,12 +154,12 @@ extension ByteBuffer {
         let bytes = state.encodedBytes
         writeWithOutputRawSpan(minimumWritableBytes: ProtobufSize.message(bytes)) { out in
             out.append(messageHead: field, bytes: bytes)
-            out.append(field: 1, state.key)
-            out.append(field: 2, state.created)
-            out.append(field: 3, state.modified)
-            out.append(field: 4, state.version)
-            out.append(field: 5, state.value)
-            out.append(field: 6, state.lease)
+            out.append(field: Field.KeyValue.key, state.key)
+            out.append(field: Field.KeyValue.createRevision, state.created)
+            out.append(field: Field.KeyValue.modRevision, state.modified)
+            out.append(field: Field.KeyValue.version, state.version)
+            out.append(field: Field.KeyValue.value, state.value)
+            out.append(field: Field.KeyValue.lease, state.lease)
         }
     }
 }

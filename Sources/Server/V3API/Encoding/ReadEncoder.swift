@@ -17,10 +17,10 @@ struct ReadEncoder {
         for piece in page.pieces {
             switch piece {
             case .beginTxn(let succeeded):
-                beginOperation(field: 4, V3Header())
-                body.writeField(2, succeeded)
+                beginOperation(field: Field.ResponseOp.txn, V3Header())
+                body.writeField(Field.TxnResponse.succeeded, succeeded)
             case .range(let found, let isLast):
-                if !isInRange { beginOperation(field: 1, .inner(header.revision)) }
+                if !isInRange { beginOperation(field: Field.ResponseOp.range, .inner(header.revision)) }
                 isInRange = !isLast
                 body.writeRange(found, isLast: isLast)
                 guard body.readableBytes <= Int32.max else { throw .responseTooLarge }
@@ -34,7 +34,7 @@ struct ReadEncoder {
     /// - Parameter field: The number in `ResponseOp`.
     private mutating func beginOperation(field: UInt8, _ nestedHeader: V3Header) {
         guard body.readableBytes > 0 else { return body.writeHeader(header) }
-        starts += [body.beginMessage(3), body.beginMessage(field)]
+        starts += [body.beginMessage(Field.TxnResponse.responses), body.beginMessage(field)]
         body.writeHeader(nestedHeader)
     }
 

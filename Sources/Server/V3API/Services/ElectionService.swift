@@ -163,7 +163,7 @@ final class ObserveCall: RequestStream {
 extension ByteBuffer {
     fileprivate static func leader(_ state: KeyValue, _ header: V3Header) -> ByteBuffer {
         var buffer = ByteBuffer(header: header)
-        buffer.writeKeyValue(2, state)
+        buffer.writeKeyValue(Field.LeaderResponse.kv, state)
         return buffer
     }
 }

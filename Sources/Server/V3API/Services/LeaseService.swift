@@ -31,8 +31,8 @@ final class LeaseService {
             completion(
                 context.makeResponse(result) { id, header in
                     var buffer = ByteBuffer(header: header)
-                    buffer.writeField(2, id)
-                    buffer.writeField(3, granted)
+                    buffer.writeField(Field.LeaseGrantResponse.id, id)
+                    buffer.writeField(Field.LeaseGrantResponse.ttl, granted)
                     return buffer
                 })
         }
@@ -73,14 +73,14 @@ final class LeaseService {
 
     private func makeResponse(_ time: LeaseTime?, of lease: Int64, _ caller: Caller) -> Result<ByteBuffer, V3Error> {
         var buffer = ByteBuffer(header: context.header)
-        buffer.writeField(2, lease)
-        buffer.writeField(3, time?.remainingSeconds ?? -1)
-        buffer.writeField(4, time?.grantedSeconds ?? 0)
+        buffer.writeField(Field.LeaseTimeToLiveResponse.id, lease)
+        buffer.writeField(Field.LeaseTimeToLiveResponse.ttl, time?.remainingSeconds ?? -1)
+        buffer.writeField(Field.LeaseTimeToLiveResponse.grantedTTL, time?.grantedSeconds ?? 0)
         for key in time?.keys ?? [] {
             guard context.authorizer.mayStillRead(caller.identity, KeyRange(key)) else {
                 return .failure(.permissionDenied)
             }
-            buffer.writeField(5, key)
+            buffer.writeField(Field.LeaseTimeToLiveResponse.keys, key)
         }
         return .success(buffer)
     }
@@ -119,8 +119,8 @@ final class LeaseService {
     private static func encode(_ leases: [Int64], after header: ByteBuffer) -> Listing {
         var buffer = header
         for lease in leases {
-            buffer.writeMessageHead(2, bytes: ProtobufSize.field(lease))
-            buffer.writeField(1, lease)
+            buffer.writeMessageHead(Field.LeaseLeasesResponse.leases, bytes: ProtobufSize.field(lease))
+            buffer.writeField(Field.LeaseStatus.id, lease)
         }
         return (leases, buffer)
     }
@@ -233,8 +233,8 @@ final class KeepAliveCall: RequestStream {
             firstSequence += 1
             caller.drop(Self.bytesPerRequest)
             var response = ByteBuffer(header: context.header)
-            response.writeField(2, next.lease)
-            response.writeField(3, seconds)
+            response.writeField(Field.LeaseKeepAliveResponse.id, next.lease)
+            response.writeField(Field.LeaseKeepAliveResponse.ttl, seconds)
             responseStream.send(response)
         }
         if isPaused, pending.count <= Self.maxPending / 2 {

@@ -22,7 +22,7 @@ final class LockService {
             completion(
                 result.map { claim, revision in
                     var buffer = ByteBuffer(header: context.header(revision))
-                    buffer.writeField(2, claim.key)
+                    buffer.writeField(Field.LockResponse.key, claim.key)
                     return buffer
                 })
         }

@@ -92,15 +92,15 @@ final class MaintenanceService {
     }
 
     func hash(_ request: Etcdserverpb_HashRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
-        hash(revision: 0, caller, completion) { found, buffer in buffer.writeField(2, UInt64(found.hash)) }
+        hash(revision: 0, caller, completion) { found, buffer in buffer.writeField(Field.HashResponse.hash, UInt64(found.hash)) }
     }
 
     func hashKV(_ request: Etcdserverpb_HashKVRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
         hash(revision: max(0, request.revision), caller, completion) { found, buffer in
-            buffer.writeField(2, UInt64(found.hash))
+            buffer.writeField(Field.HashKVResponse.hash, UInt64(found.hash))
             // etcd reports -1 until the first compaction.
-            buffer.writeField(3, found.compacted > 0 ? found.compacted : -1)
-            buffer.writeField(4, found.revision)
+            buffer.writeField(Field.HashKVResponse.compactRevision, found.compacted > 0 ? found.compacted : -1)
+            buffer.writeField(Field.HashKVResponse.hashRevision, found.revision)
         }
     }
 

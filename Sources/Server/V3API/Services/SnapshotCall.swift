@@ -44,10 +44,10 @@ final class SnapshotCall: RequestStream {
 
         func encode(_ blob: [UInt8], remaining: UInt64) -> ByteBuffer {
             var message = ByteBufferAllocator().buffer(capacity: blob.count + 48)
-            message.writeField(2, remaining)
-            message.writeMessageHead(3, bytes: blob.count)
+            message.writeField(Field.SnapshotResponse.remainingBytes, remaining)
+            message.writeMessageHead(Field.SnapshotResponse.blob, bytes: blob.count)
             message.writeBytes(blob)
-            if let storageVersion { message.writeField(4, Array(storageVersion.utf8)) }
+            if let storageVersion { message.writeField(Field.SnapshotResponse.version, Array(storageVersion.utf8)) }
             if mayBeStale { message.writeBytes(Etcdserverpb_SnapshotResponse.staleMark) }
             return message
         }

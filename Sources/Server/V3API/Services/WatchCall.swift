@@ -161,10 +161,10 @@ final class WatchCall: RequestStream, GuardedCall {
 
     private func reject(_ reason: String) -> Bool {
         var response = ByteBuffer(header: context.header)
-        response.writeField(2, -1 as Int64)
-        response.writeField(3, true)
-        response.writeField(4, true)
-        response.writeField(6, Array(reason.utf8))
+        response.writeField(Field.WatchResponse.watchID, -1 as Int64)
+        response.writeField(Field.WatchResponse.created, true)
+        response.writeField(Field.WatchResponse.canceled, true)
+        response.writeField(Field.WatchResponse.cancelReason, Array(reason.utf8))
         rejections.append((lastNumber, response))
         sendRejections()
         responseStream.flush()
@@ -239,7 +239,7 @@ extension WatchCall: MVCCWatchSink {
     func created(watch: Int64, revision: Int64) {
         guard let id = watches[watch]?.id else { return }
         var response = makeResponse(id, revision: revision)
-        response.writeField(3, true)
+        response.writeField(Field.WatchResponse.created, true)
         responseStream.send(response)
         lastReportedNumber = max(lastReportedNumber, watch)
         if !rejections.isEmpty { sendRejections() }
@@ -274,7 +274,7 @@ extension WatchCall: MVCCWatchSink {
         let fragments = watch.isFragmented ? split(parts[...], by: \.bytes.readableBytes) : [parts[...]]
         for fragment in fragments {
             var response = makeResponse(watch.id, revision: revision)
-            response.writeField(7, fragment.endIndex < parts.count)
+            response.writeField(Field.WatchResponse.fragment, fragment.endIndex < parts.count)
             responseStream.send(response, events: Array(fragment))
         }
     }
@@ -349,9 +349,9 @@ extension WatchCall: MVCCWatchSink {
         if numbers[removed.id] == watch { numbers[removed.id] = nil }
         // etcd reports no header revision for a watch that was cancelled by compaction.
         var response = makeResponse(removed.id, revision: compacted == nil ? revision : 0)
-        response.writeField(4, true)
-        if let compacted { response.writeField(5, compacted) }
-        if removed.isRevoked { response.writeField(6, Array(V3Error.permissionDenied.goDescription.utf8)) }
+        response.writeField(Field.WatchResponse.canceled, true)
+        if let compacted { response.writeField(Field.WatchResponse.compactRevision, compacted) }
+        if removed.isRevoked { response.writeField(Field.WatchResponse.cancelReason, Array(V3Error.permissionDenied.goDescription.utf8)) }
         responseStream.send(response)
         lastReportedNumber = max(lastReportedNumber, watch)
         if !rejections.isEmpty { sendRejections() }
@@ -375,7 +375,7 @@ extension WatchCall: MVCCWatchSink {
         header.revision = revision
         var response = ByteBufferAllocator().buffer(capacity: capacity + header.fieldBytes + 24)
         response.writeHeader(header)
-        response.writeField(2, id)
+        response.writeField(Field.WatchResponse.watchID, id)
         return response
     }
 }
