@@ -437,9 +437,13 @@ let package = Package(
 // SwiftPM compiles all tests into one program, whichever of them are to run. `tools/test` without arguments sets this
 // variable, so that it compiles only its short set.
 if Context.environment["ETCLITE_SHORT_TESTS"] != nil {
-    let longTargets = ["StorageTests", "RecoveryTests", "SimulationTests", "FuzzCorpusTests"]
+    let longTargets = [
+        "StorageTests", "RecoveryTests", "SimulationTests", "FuzzCorpusTests", "Simulation", "CSimulatedDisk", "simulator",
+    ]
     package.targets.removeAll { longTargets.contains($0.name) }
-    package.targets.first { $0.name == "EndToEndTests" }?.exclude = [
+    let endToEnd = package.targets.first { $0.name == "EndToEndTests" }
+    endToEnd?.dependencies.removeAll { if case .byNameItem("Simulation", _) = $0 { true } else { false } }
+    endToEnd?.exclude = [
         "CLI", "Clients", "Cluster", "Compatibility", "Costs", "Faults", "History", "Security", "Server", "SteadyState",
         "Storage", "Upgrade", "V2", "V3",
     ]
