@@ -347,7 +347,8 @@ let targets: [Target] = [
     tests(
         "ServerTests",
         [
-            "Raft", "Members", "GoCompat", "TestCertificates", "OperatorText", "Server", "V3API", "ClientAPI", "Discovery", "TLS",
+            "Raft", "Members", "GoCompat", "TestCertificates", "OperatorText", "Server", "V3API", "ClientAPI",
+            "Discovery", "TLS",
             "PeerTransport",
             "Codec", logging,
         ] + nio),
@@ -438,7 +439,8 @@ let package = Package(
 // variable, so that it compiles only its short set.
 if Context.environment["ETCLITE_SHORT_TESTS"] != nil {
     let longTargets = [
-        "StorageTests", "RecoveryTests", "SimulationTests", "FuzzCorpusTests", "Simulation", "CSimulatedDisk", "simulator",
+        "StorageTests", "RecoveryTests", "SimulationTests", "FuzzCorpusTests", "Simulation", "CSimulatedDisk",
+        "simulator",
     ]
     package.targets.removeAll { longTargets.contains($0.name) }
     let endToEnd = package.targets.first { $0.name == "EndToEndTests" }

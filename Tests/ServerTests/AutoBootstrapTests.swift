@@ -53,7 +53,9 @@ import Testing
         }
         #expect(confirms(.init(member: 7, importID: 1)) && confirms(.init(member: 7, importID: 0)))
         #expect(!confirms(nil) && !confirms(.init(member: 8, importID: 1)) && !confirms(.init(member: 7, importID: 2)))
-        #expect(!confirms(cluster: 6, .init(member: 7, importID: 1)) && !confirms(cluster: nil, .init(member: 7, importID: 1)))
+        #expect(
+            !confirms(cluster: 6, .init(member: 7, importID: 1))
+                && !confirms(cluster: nil, .init(member: 7, importID: 1)))
     }
 
     @Test func confirmedMemberNeverGivesUp() {

@@ -7,6 +7,7 @@ extension DataDirectory {
     ///
     /// - Parameter initialMembers: All members of the cluster that it bootstraps; nil if it joins a running one.
     package func createLog(of member: MemberID, in cluster: ClusterID, initialMembers: [Member]?) throws(StorageError) {
+        try requireNoRemains()
         try prepareNewLog()
         let origin = initialMembers == nil ? Identity.joinedOrigin : Identity.bootstrapOrigin
         let identity = Identity(member: member, cluster: cluster, origin: origin)

@@ -39,7 +39,9 @@ package enum StorageError: Error, CustomStringConvertible, Sendable {
     package var isNewerFormat: Bool { if case .newerFormat = self { true } else { false } }
 
     /// Whether the file system is unfit for a database in WAL mode.
-    package var lacksSharedMappings: Bool { if case .sqlite(let result) = self { result.lacksSharedMappings } else { false } }
+    package var lacksSharedMappings: Bool {
+        if case .sqlite(let result) = self { result.lacksSharedMappings } else { false }
+    }
 
     package var isCorruption: Bool { if case .corrupted = self { true } else { false } }
 

@@ -44,13 +44,16 @@ struct OpenedMember: Sendable {
         let isDiverged = MarkerFile.diverged.exists(in: directory)
         if isDiverged { logEvent(.divergedEarlier(marker: MarkerFile.diverged.path(in: directory))) }
         stored = try stores.prepareReplica(isDiverged: isDiverged, logEvent: logEvent)
-        if !isNew, stateMachine.applied.index > 0 || log.tail.position.index > 0 {
+        let member = log.identity.member
+        let cluster = log.identity.cluster
+        if stateMachine.applied.index == 0, log.tail.position.index == 0 {
+            logEvent(.joining(member, cluster: cluster))
+        } else if isNew {
+            logEvent(.founded(member, cluster: cluster))
+        } else {
             logEvent(
                 .restarting(
-                    log.identity.member, cluster: log.identity.cluster, commit: log.tail.position.index,
-                    version: stateMachine.clusterVersion))
-        } else if !isNew {
-            logEvent(.joining(log.identity.member, cluster: log.identity.cluster))
+                    member, cluster: cluster, commit: log.tail.position.index, version: stateMachine.clusterVersion))
         }
         BallastFile.create(in: directory)
         if !history.isRecording { ArchiveWorker.removeHistory(at: directory.history, logEvent: logEvent) }

@@ -25,7 +25,9 @@ struct InitialMembers: Codable, Equatable, Sendable {
     /// - Parameter member: Asks whether this member was removed.
     func askOthers(about member: UInt64? = nil, using client: PeerClient) async -> [Answer] {
         let others = peerURLs.keys.filter { $0 != own.name }
-        return await PeerClient.responses(of: others) { await ask($0, about: member, using: client) }.sorted { $0.name < $1.name }
+        return await PeerClient.responses(of: others) { await ask($0, about: member, using: client) }.sorted {
+            $0.name < $1.name
+        }
     }
 
     func ask(_ name: String, about member: UInt64? = nil, using client: PeerClient) async -> Answer {

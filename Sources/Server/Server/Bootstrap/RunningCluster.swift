@@ -87,10 +87,13 @@ struct PeerClient: Sendable {
     }
 
     /// - Parameter seconds: Raises the timeout above `timeoutSeconds`, for a request whose failure is costly.
-    func get(_ target: String, at url: String, _ seconds: Int = 0, headers: HTTPClientHeaders = [:]) async throws -> HTTPClientResponse {
+    func get(_ target: String, at url: String, _ seconds: Int = 0, headers: HTTPClientHeaders = [:]) async throws
+        -> HTTPClientResponse
+    {
         let deadlines = Self.deadlines(max(seconds, timeoutSeconds))
         return try await send(
-            HTTPClientRequest(method: "GET", url: HTTPURL(parsing: url).with(target: target), headers: headers, deadlines: deadlines))
+            HTTPClientRequest(
+                method: "GET", url: HTTPURL(parsing: url).with(target: target), headers: headers, deadlines: deadlines))
     }
 
     var http: HTTPClient { HTTPClient(eventLoop: loop, tls: tls, localAddress: localAddress) }

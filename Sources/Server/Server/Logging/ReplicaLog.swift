@@ -58,7 +58,8 @@ final class ReplicaLog: Sendable {
                 "the WAL of \(file) is corrupt or lost; the file's contents are checked against the state hash")
         case .tornTail(let file, let frames):
             storage.warning(
-                "\(file) ends in \(frames) frames of an incomplete transaction, as after a crash during a write; truncating them")
+                "\(file) ends in \(frames) frames of an incomplete transaction, as after a crash during a write; truncating them"
+            )
         case .electionStarted(let member, let term): raft.info("\(member) is starting a new election at term \(term)")
         case .becameLeader(let member, let term):
             raft.info("\(member) became leader at term \(term)")

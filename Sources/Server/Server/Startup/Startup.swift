@@ -66,6 +66,7 @@ final class Startup {
         // 4. Create the member's files, unless it has them. Only the lock makes that certain, and only the log itself
         // shows whether a crash has left it half created.
         if try !hasIdentity() {
+            // Before the cluster is asked to add this member.
             try directory.requireNoRemains()
             if let cluster = try findCluster(Origin.NewMember(flags), ports.peers) {
                 try createMember(of: cluster, &files)
@@ -243,18 +244,17 @@ final class Startup {
 
     /// The log comes last: from then on, the directory holds a member.
     private func createMember(of cluster: BootstrapCluster, _ files: inout RunningMember.Files) throws(StorageError) {
-        let id = MemberID(cluster.localID)
-        let clusterID = ClusterID(cluster.clusterID)
         let members = cluster.members.map { Member(id: MemberID($0.id), name: $0.name, peerURLs: $0.peerURLs) }
         try EtcdMarker.create(in: directory.member)
         try cluster.stage.record(in: directory)
         try BallastFile.retryingIfDiskFull(in: directory) { () throws(StorageError) in
             // The flag has nothing to act on now, and must not split the cluster at the next start.
             if configuration.forceNewCluster { try MarkerFile.forced.create(in: directory) }
-            try directory.createLog(of: id, in: clusterID, initialMembers: cluster.isJoining ? nil : members)
+            try directory.createLog(
+                of: MemberID(cluster.localID), in: ClusterID(cluster.clusterID),
+                initialMembers: cluster.isJoining ? nil : members)
         }
         Failpoint.hit("auto-join.created")
-        ReplicaLog().write(cluster.isJoining ? .joining(id, cluster: clusterID) : .founded(id, cluster: clusterID))
         files.isNew = true
         if cluster.isJoining { files.joinPeers = members }
     }

@@ -92,7 +92,9 @@ final class MaintenanceService {
     }
 
     func hash(_ request: Etcdserverpb_HashRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
-        hash(revision: 0, caller, completion) { found, buffer in buffer.writeField(Field.HashResponse.hash, UInt64(found.hash)) }
+        hash(revision: 0, caller, completion) { found, buffer in
+            buffer.writeField(Field.HashResponse.hash, UInt64(found.hash))
+        }
     }
 
     func hashKV(_ request: Etcdserverpb_HashKVRequest, _ caller: Caller, _ completion: @escaping UnaryCompletion) {

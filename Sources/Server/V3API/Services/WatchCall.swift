@@ -351,7 +351,9 @@ extension WatchCall: MVCCWatchSink {
         var response = makeResponse(removed.id, revision: compacted == nil ? revision : 0)
         response.writeField(Field.WatchResponse.canceled, true)
         if let compacted { response.writeField(Field.WatchResponse.compactRevision, compacted) }
-        if removed.isRevoked { response.writeField(Field.WatchResponse.cancelReason, Array(V3Error.permissionDenied.goDescription.utf8)) }
+        if removed.isRevoked {
+            response.writeField(Field.WatchResponse.cancelReason, Array(V3Error.permissionDenied.goDescription.utf8))
+        }
         responseStream.send(response)
         lastReportedNumber = max(lastReportedNumber, watch)
         if !rejections.isEmpty { sendRejections() }

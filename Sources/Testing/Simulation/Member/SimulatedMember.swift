@@ -74,7 +74,7 @@ final class SimulatedMember {
         files = SimulatedFiles(loop, archiver?.mailbox)
         links = SimulatedLinks(loop)
         readPool = SimulatedReadPool(loop)
-        workerHost = SimulatedWorkerHost(loop, stored.log.terms)
+        workerHost = SimulatedWorkerHost(loop, try stores.log.termRuns())
         var settings = WorkerSettings(stores.directory, drawnFrom: &loop.random)
         if let history = loop.world.settings.history { settings.flushDelay = history.flushDelay }
         flushWorker = FlushWorker(store: stores.stateWriter, settings, host: workerHost)
