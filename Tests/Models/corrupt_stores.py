@@ -301,9 +301,9 @@ def try_case(number, options, recorded):
     else:
         expected = dict(zip(COMMANDS, recorded[number].split(" | ")[1:]))
     line = " | ".join([f"{number}: {directory[0]}", *expected.values()])
-    # The `compact` of 1.2.0 failed only for a wrong state hash, and before it applied the log. Now it has the check of `backup`.
-    if "compact" in expected:
-        expected["compact"] = expected["backup"] if "sound" in (expected["compact"], expected["backup"]) else expected["compact"]
+    # The `compact` of 1.2.0 failed only for a wrong state hash. Now it also has the check of `backup`.
+    if expected.get("compact") == "sound":
+        expected["compact"] = expected["backup"]
     differences += [f"{name}: {word}, not {expected[name]}:\n{ours[name][1]}" for name, word in verdicts(ours).items() if word != expected[name]]
     return line, differences
 

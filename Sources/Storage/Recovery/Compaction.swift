@@ -41,6 +41,12 @@ package enum Compaction {
         let built = try DirectoryBuilder(new, from: directory).build(
             { (target: DataDirectory) throws(StorageError) in
                 try source.log.requireConfirmed(upTo: source.committed, in: directory)
+                // The log may replace a corrupt value, or compare it, and the check of the copy would notice neither.
+                let stored = try source.stateReader.state()
+                if stored.applied.index < source.committed {
+                    try StateSummary(source.stateReader) { progress?("reading the state database", UInt64($0), nil) }
+                        .require(stored, file: directory.stateDatabase)
+                }
                 let expected = try source.currentState(progress).state
                 progress?("copying the state database", 0, nil)
                 if source.hasStateDatabase { try StateCopy.make(of: directory, to: target.stateDatabase) }

@@ -35,16 +35,17 @@ package struct Salvage: Sendable {
         let source = try Source(path, progress: progress)
         let work = builder.scratch
         let backup = work + "/backup.db"
-        func suggestingReplay<Value>(_ body: () throws(StorageError) -> Value) throws(StorageError) -> Value {
-            do { return try body() } catch {
-                guard source.canReplay, error.writeStall != .diskFull else { throw error }
-                throw .rejected(
-                    "\(error). Better, rebuild the member without a loss: etcliteutl replay \(path) --into \(new)")
-            }
+        func suggestingReplay(_ error: StorageError) -> StorageError {
+            guard source.canReplay, error.writeStall != .diskFull else { return error }
+            return .rejected(
+                "\(error). Better, rebuild the member without a loss: etcliteutl replay \(path) --into \(new)")
         }
-        var salvaged = try suggestingReplay { () throws(StorageError) in
-            try source.read(scratch: work + "/rows.db", progress: progress)
+        var salvaged: StateSalvage.Report
+        do throws(StorageError) {
+            salvaged = try source.read(scratch: work + "/rows.db", progress: progress)
                 .write(to: backup, mayDropAuth: mayDropAuth, upTo: source.confirmed)
+        } catch {
+            throw suggestingReplay(error)
         }
         try FileOperations.remove(work + "/rows.db")
         salvaged.losses.problems += source.problems
@@ -54,9 +55,9 @@ package struct Salvage: Sendable {
             name: name, peerURLs: peerURLs ?? salvaged.member?.peerURLs, token: Restore.randomToken(),
             indexBump: indexBump)
         restore.marksCompacted = true
-        let restored = try suggestingReplay { () throws(StorageError) in
+        let restored = try Result { () throws(StorageError) in
             try restore.run(backup, with: builder, isIntermediate: true)
-        }
+        }.mapError { $0.isCorruption ? suggestingReplay($0) : $0 }.get()
         var notices = source.notices
         if source.file != path {
             notices += Freshness.notices(forMember: restored.backup.member, of: restored.backup.configuration)

@@ -6,6 +6,8 @@ import Glibc
 /// then, and so would every other commit on that disk. Nothing here makes the file durable.
 package struct Writeback {
     private var bytesSinceLastStep = 0
+    /// Nil before the first step. Some sandboxes and file systems lack `sync_file_range`.
+    private var hasSyncFileRange: Bool?
 
     private static let stepBytes = 4 << 20
 
@@ -16,11 +18,13 @@ package struct Writeback {
     /// - Returns: False, with `errno` set, if data could not be written. A later `fsync` may not repeat that error.
     package mutating func didWrite(_ bytes: Int, to descriptor: Int32) -> Bool {
         bytesSinceLastStep += bytes
-        guard bytesSinceLastStep >= Self.stepBytes, let syncFileRange = Self.syncFileRange else { return true }
+        guard bytesSinceLastStep >= Self.stepBytes else { return true }
         bytesSinceLastStep = 0
-        // The last two errors come from sandboxes that lack the call.
-        return syncFileRange(descriptor, 0, 0, Self.waitBefore | Self.write) == 0
-            || [EINTR, EINVAL, ESPIPE, EOPNOTSUPP, ENOSYS, EPERM].contains(errno)
+        // Only a call that waits takes a pending write error, so the probe cannot lose one.
+        if hasSyncFileRange == nil { hasSyncFileRange = Self.syncFileRange?(descriptor, 0, 0, Self.write) == 0 }
+        if hasSyncFileRange == true { return Self.syncFileRange?(descriptor, 0, 0, Self.waitBefore | Self.write) == 0 }
+        // A pipe cannot be synced.
+        return fdatasync(descriptor) == 0 || errno == EINVAL
     }
 
     // int sync_file_range(int fd, off64_t offset, off64_t nbytes, unsigned flags) (man 2 sync_file_range). Swift does
