@@ -48,14 +48,16 @@ import Testing
     @Test func onlyARecordOfThisVeryIDInItsOwnClusterConfirmsARemoval() {
         let own = PeerIdentity(
             cluster: ClusterID(Self.cluster), member: MemberID(7), program: MemberProgram(etcdVersion: ""), importID: 1)
-        func confirms(cluster: UInt64? = Self.cluster, _ removal: JoinStatus.Removal?) -> Bool {
-            JoinStatus(cluster: cluster, isLeader: true, removal: removal).confirmsRemoval(of: own)
+        func confirms(cluster: UInt64? = Self.cluster, member: UInt64 = 7, sender: UInt64 = 2, importID: UInt64 = 1)
+            -> Bool
+        {
+            let removal = JoinStatus.Removal(member: member, sender: sender, importID: importID)
+            return JoinStatus(cluster: cluster, isLeader: true, removal: removal).confirmsRemoval(of: own) { $0 == 3 }
         }
-        #expect(confirms(.init(member: 7, importID: 1)) && confirms(.init(member: 7, importID: 0)))
-        #expect(!confirms(nil) && !confirms(.init(member: 8, importID: 1)) && !confirms(.init(member: 7, importID: 2)))
-        #expect(
-            !confirms(cluster: 6, .init(member: 7, importID: 1))
-                && !confirms(cluster: nil, .init(member: 7, importID: 1)))
+        #expect(confirms() && confirms(importID: 0))
+        #expect(!JoinStatus(cluster: Self.cluster, isLeader: true).confirmsRemoval(of: own) { _ in false })
+        #expect(!confirms(member: 8) && !confirms(importID: 2) && !confirms(cluster: 6) && !confirms(cluster: nil))
+        #expect(!confirms(sender: 3), "a removed member that was forced has recorded all others as removed")
     }
 
     @Test func confirmedMemberNeverGivesUp() {
@@ -112,6 +114,7 @@ import Testing
         foreignLeader.cluster = Self.cluster + 1
         #expect(removed.decide(Self.answers(leader, nil)) == .replaceSuccessor)
         #expect(removed.decide(Self.answers(follower, nil)) == .wait)
+        #expect(removed.decide(Self.answers(nil, nil), ifSilent: .wait) == .wait)
         #expect(removed.decide(Self.answers(follower, Self.member(.established, leads: true))) == .stayOut)
         #expect(removed.decide(Self.answers(foreignLeader, nil)) == .stayOut)
         leader.unreachable = [RunningCluster.Member(id: 1, peerURLs: ["http://a:2380"])]

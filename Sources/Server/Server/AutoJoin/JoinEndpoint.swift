@@ -88,7 +88,7 @@ final class JoinEndpoint: HTTPResponder {
         guard let member = request.values(of: JoinStatus.memberField).first.flatMap({ UInt64($0, radix: 16) }),
             replica.hasRemoved(member), let own = replica.peerLinks?.identity
         else { return nil }
-        return JoinStatus.Removal(member: member, importID: own.importID)
+        return JoinStatus.Removal(member: member, sender: own.member.value, importID: own.importID)
     }
 
     private func obstacle(to join: JoinRequest, replacing lost: MemberRecord?) -> String? {

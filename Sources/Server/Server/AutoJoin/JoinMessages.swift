@@ -44,14 +44,19 @@ struct JoinStatus: Codable, Equatable, Sendable {
 
     struct Removal: Codable, Equatable, Sendable {
         let member: UInt64
+        /// The sender's own ID.
+        let sender: UInt64
         /// The sender's `PeerIdentity.importID`.
         let importID: UInt64
     }
 
     /// Whether this member's own cluster has recorded this very ID as removed. A removal ends a process for good, so
     /// nothing less counts: a follower that lags does not know a new member either.
-    func confirmsRemoval(of identity: PeerIdentity) -> Bool {
-        guard let removal, cluster == identity.cluster.value else { return false }
+    ///
+    /// - Parameter hasRemoved: Whether this member has applied the removal of an ID. Such a sender no longer speaks for
+    ///   the cluster. After `--force-new-cluster` it has the same cluster ID, and records all others as removed.
+    func confirmsRemoval(of identity: PeerIdentity, hasRemoved: (UInt64) -> Bool) -> Bool {
+        guard let removal, cluster == identity.cluster.value, !hasRemoved(removal.sender) else { return false }
         return removal.member == identity.member.value && !identity.isOfAnotherImport(than: removal.importID)
     }
 }

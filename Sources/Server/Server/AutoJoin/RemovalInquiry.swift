@@ -30,10 +30,10 @@ final class RemovalInquiry {
         replica.loop.makeFutureWithTask { [listed, client] in
             await listed.askOthers(about: identity.member.value, using: client)
         }.assumeIsolated().whenSuccess { [self] answers in
-            guard answers.contains(where: { $0.status?.confirmsRemoval(of: identity) == true }) else {
-                return scheduleRound()
+            let isRemoved = answers.compactMap(\.status).contains {
+                $0.confirmsRemoval(of: identity, hasRemoved: replica.hasRemoved)
             }
-            replica.handleRemoval()
+            if isRemoved { replica.handleRemoval() } else { scheduleRound() }
         }
     }
 }

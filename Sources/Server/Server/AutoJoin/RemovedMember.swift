@@ -15,16 +15,19 @@ struct RemovedMember: Sendable {
     /// Asks the listed members until it is clear whether this member may join again.
     func mayReturn(using client: PeerClient) async throws -> Bool {
         var log = WaitLog("this member was replaced, and waits")
+        var decision = Decision.stayOut
         while true {
-            let decision = decide(await listed.askOthers(using: client))
+            decision = decide(await listed.askOthers(using: client), ifSilent: decision)
             guard decision == .wait else { return decision == .replaceSuccessor }
             log.report("the cluster has no quorum, or its leader cannot be asked; start the other members")
             try await Task.sleep(for: WaitLog.pause)
         }
     }
 
-    func decide(_ answers: [InitialMembers.Answer]) -> Decision {
+    /// - Parameter previous: The decision so far. A member that has shown a successor may only be restarting.
+    func decide(_ answers: [InitialMembers.Answer], ifSilent previous: Decision = .stayOut) -> Decision {
         let fellows = answers.compactMap(\.status).filter { $0.cluster == cluster }
+        if fellows.isEmpty { return previous }
         // A member that has not applied the removal yet still lists this one.
         let listsSuccessor = { (status: JoinStatus) in
             (status.unreachable ?? []).contains {

@@ -149,7 +149,7 @@ final class RunningMember: @unchecked Sendable {
         throw StartupError.fatal("this member cannot start again by itself: \(obstacle); restart it")
     }
 
-    /// Restarts the process, which then sets the member's files aside (`Startup`).
+    /// Restarts the process, which then sets the member's files aside (`ServerStartup`).
     ///
     /// - Returns: Only if there is no restart, with the reason.
     private func restartEmpty(formerly member: UInt64, because reason: String) -> String {

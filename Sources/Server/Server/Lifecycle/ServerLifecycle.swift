@@ -8,14 +8,14 @@ import StorageFiles
 /// The main thread's part of a server: the start, SIGHUP, the shutdown, and the end after a fatal error.
 final class ServerLifecycle {
     private let context: ServerContext
-    private let startup: Startup
+    private let startup: ServerStartup
 
     init(_ configuration: ServerConfiguration, arguments: [String], environment: [String: String]) {
         context = ServerContext(configuration, arguments: arguments, environment: environment)
-        startup = Startup(context)
+        startup = ServerStartup(context)
     }
 
-    /// Runs the `Startup`, and ends the process if that fails.
+    /// Runs the `ServerStartup`, and ends the process if that fails.
     func start() {
         let configuration = context.configuration
         context.lifecycleLog.starting(isInitialised: context.directory.isInitialised)

@@ -1,15 +1,15 @@
 /// The contents of the data directory, as far as the names of its files tell.
 enum DirectoryState: Sendable {
-    /// It is missing, or has no Raft log.
+    /// It is missing, or has no Raft log. Other remains of a member stop the start later.
     case empty
     /// It has a Raft log. That may turn out to be half created, or to need healing.
     case member
     case proxy
-    /// It has etcd's files, or the record of their import.
+    /// It has etcd's files, or the record of their import, which an imported member keeps for good.
     case etcd
 }
 
-/// The source of a member's identity and data. This file has the whole choice; `Startup` carries it out.
+/// The source of a member's identity and data. This file has the whole choice; `ServerStartup` carries it out.
 ///
 /// A wrong choice can split a cluster. So the directory comes first: once it holds a member, the flags that create one
 /// are ignored, and may stay in a unit file for good.

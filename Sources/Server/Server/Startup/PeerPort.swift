@@ -1,4 +1,3 @@
-import APICommon
 import ClientAPI
 import HTTPTransport
 import NIOCore

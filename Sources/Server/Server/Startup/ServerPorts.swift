@@ -1,4 +1,3 @@
-import APICommon
 import ClientAPI
 import Discovery
 import GRPCTransport

@@ -21,8 +21,9 @@ import SQLite
 /// loss of applied entries. So the transaction is dropped, and this is logged.
 ///
 /// If the file was written since boot, however, no power was lost, unless the volume has come from another host. That
-/// and a kill can leave the same pattern, but only in a frame that the WAL index (`-shm`) does not have yet. So in a frame that the index has, a checksum that is off by a
-/// single word counts as a bit flip. Without an index, `LogEndMarker` shows whether acknowledged entries were dropped.
+/// and a kill can leave the same pattern, but only in a frame that the WAL index (`-shm`) does not have yet. So in a
+/// frame that the index has, a checksum that is off by a single word counts as a bit flip. Without an index,
+/// `LogEndMarker` shows whether acknowledged entries were dropped.
 package enum WALFile {
     package enum Verdict: Equatable, Sendable {
         /// The WAL is valid. `frames` counts the frames of committed transactions.

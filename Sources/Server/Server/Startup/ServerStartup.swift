@@ -11,7 +11,7 @@ import StorageFiles
 ///
 /// `run` is the whole sequence, and `Origin` has the choice. See "The start of a member" in
 /// docs/architecture/overview.md.
-final class Startup {
+final class ServerStartup {
     private let context: ServerContext
     private let flags: Origin.Flags
     /// The parts that a shutdown must stop; nil until the start has got that far.
@@ -34,12 +34,12 @@ final class Startup {
     ///
     /// - Throws: `CancellationError` if a shutdown signal arrives during a wait.
     func run() throws {
-        // 1. Inspect the directory, and choose the origin.
+        // 1. Choose the origin. The directory was inspected when the flags were checked (`DataDirectorySurvey`).
         try requireUsableHost()
         let state = try setAsideIfAsked() ? .empty : configuration.directoryState
         let origin = Origin.choose(state, flags)
 
-        // 2. Bind the ports, so that a conflict is found before anything is written.
+        // 2. Bind the ports, so that a conflict is found before a member is created.
         try context.loadCredentials()
         let ports = try ServerPorts(context, mayBecomeProxy: mayBecomeProxy(origin))
         self.ports = ports
@@ -64,11 +64,11 @@ final class Startup {
         }
 
         // 4. Create the member's files, unless it has them. Only the lock makes that certain, and only the log itself
-        // shows whether a crash has left it half created.
+        // shows whether a crash has left it half created. Such a member starts over as a new one, whatever its origin.
         if try !hasIdentity() {
             // Before the cluster is asked to add this member.
             try directory.requireNoRemains()
-            if let cluster = try findCluster(Origin.NewMember(flags), ports.peers) {
+            if let cluster = try joinOrBootstrap(Origin.NewMember(flags), ports.peers) {
                 try createMember(of: cluster, &files)
             }
         }
@@ -164,7 +164,8 @@ final class Startup {
     /// Blocks until this member has a cluster and an ID in it.
     ///
     /// - Returns: Nil if a restore has created the member's files.
-    private func findCluster(_ way: Origin.NewMember, _ peerPort: PeerPort) throws -> BootstrapCluster? {
+    private func joinOrBootstrap(_ way: Origin.NewMember, _ peerPort: PeerPort) throws -> BootstrapCluster? {
+        // A half created member was taken for a whole one, so the flags of `--initial-restore` are still unchecked.
         if flags.initialData == .remoteArchive { try configuration.verifyAutoJoinFlags() }
         let log = Logger(label: "etcdserver")
         switch way {
