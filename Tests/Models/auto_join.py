@@ -71,7 +71,7 @@ def die_at(member, failpoint):
 def expect_waiting(member, reason):
     assert until(lambda: reason in member.log_since_start(), 120, 0.1), member.log()[-2000:]
     assert member.request("GET", "/livez")[0] == 200
-    assert "founds a new cluster" not in member.log_since_start()
+    assert "a new cluster" not in member.log_since_start()
 
 
 def expect_no_client(members, reason):
@@ -239,8 +239,8 @@ def volumes_that_know_no_present_member_return_despite_a_lost_quorum():
     third.kill()
     mounts[0]()
     first.start()
-    assert until(lambda: "this member was replaced, and waits" in first.log_since_start(), 120, 0.1), first.log()[-2000:]
-    assert first.is_running() and not former_members(first)
+    # It asks once a second.
+    assert not until(lambda: not first.is_running() or former_members(first), 4), first.log()[-2000:]
     third.start()
     cluster.expect_complete()
     for member, mount in zip((second, third), mounts[1:]):
@@ -274,6 +274,42 @@ def volume_with_an_empty_log_returns_unless_the_operator_has_removed_its_success
     third.start()
     assert third.process.wait(120) == 0, third.log()[-2000:]
     assert len(cluster.voters(first)) == 2 and os.path.exists(third.dir + "/member/log.db")
+
+
+def leftover_of_a_cluster_with_the_same_ids_removes_no_member():
+    cluster = Cluster("twin", 3)
+    first, second, third = cluster.members
+
+    def bootstrap_with_derived_ids():
+        for flags in [], ["--auto-join"]:
+            for member in cluster.members:
+                if member.process:
+                    member.kill()
+                member.command = [word for word in member.command if word != "--auto-join"] + flags
+            cluster.start()
+            cluster.expect_complete()
+
+    bootstrap_with_derived_ids()
+    for member in first, second:
+        cluster.lose_volume(member)
+        member.start()
+        cluster.expect_complete()
+    # After a kill, it would not have applied the removals without a leader.
+    second.stop()
+    mount_leftover = unmount(second)
+    for member in first, third:
+        member.kill()
+        shutil.rmtree(member.dir)
+    cluster.keys, cluster.retired = [], set()
+    bootstrap_with_derived_ids()
+    mount_leftover()
+    third.kill()
+    first.kill()
+    for member in first, second:
+        member.start()
+    assert not until(lambda: not first.is_running() or "removed" in first.log_since_start(), 5), first.log()[-2000:]
+    third.start()
+    first.wait_until_serving()
 
 
 def learner_that_a_lagging_follower_does_not_know_keeps_running():
@@ -506,6 +542,7 @@ SCENARIOS = (
     replaced_member_returns_with_its_volume_and_a_removed_one_stays_out,
     volumes_that_know_no_present_member_return_despite_a_lost_quorum,
     volume_with_an_empty_log_returns_unless_the_operator_has_removed_its_successor,
+    leftover_of_a_cluster_with_the_same_ids_removes_no_member,
     learner_that_a_lagging_follower_does_not_know_keeps_running,
     exchanged_addresses_count_as_silence,
     newcomer_enters_no_other_cluster,

@@ -308,6 +308,20 @@ def try_case(number, options, recorded):
     return line, differences
 
 
+def expect_compact_to_reject_a_corrupt_value_that_the_log_replaces():
+    """The result would pass the full check, with the wrong value as an earlier revision."""
+    with connect_to_copy(stores()["7/tree.db"]) as later:
+        kept = {change for (change,) in later.execute("SELECT change FROM newest")}
+
+    def zero_value(database):
+        replaced = max({change for (change,) in database.execute("SELECT change FROM newest WHERE sum IS NOT NULL")} - kept)
+        database.execute("UPDATE revisions SET value = zeroblob(length(value)) WHERE change = ?", [replaced])
+
+    directory = None, edited(stores()["6/tree.db"], zero_value), stores()["7/log.db"]
+    status, output = outcomes(harness.BIN, ["restore", "backup", "compact"], directory, (None, b""))["compact"]
+    assert status == 1 and "state_hash" in output, output
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--reference", help="the directory with the programs of 1.2.0")
@@ -320,6 +334,7 @@ def main():
         return make_stores()
     if not options.reference and (options.record or max(options.cases, options.sample) > SAMPLE):
         parser.error("that needs --reference")
+    expect_compact_to_reject_a_corrupt_value_that_the_log_replaces()
     recorded = [] if options.reference else VERDICTS.read_text().splitlines()[1:]
     with concurrent.futures.ProcessPoolExecutor(os.cpu_count() if options.reference else 1) as pool:
         results = list(pool.map(functools.partial(try_case, options=options, recorded=recorded), range(options.cases), chunksize=5))

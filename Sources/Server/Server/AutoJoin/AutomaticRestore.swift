@@ -86,7 +86,7 @@ final class AutomaticRestore {
             try FileOperations.removeTree(work)
             try FileOperations.rename(former.path, to: work)
             try FileOperations.removeTree(work)
-            log.notice("removed \(former.path), whose founding was given up before it admitted a client")
+            log.notice("removed \(former.path), whose bootstrap was given up before it admitted a client")
         }
     }
 

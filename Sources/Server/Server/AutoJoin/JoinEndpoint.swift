@@ -84,9 +84,10 @@ final class JoinEndpoint: HTTPResponder {
         )
     }
 
+    /// Only a member with a leader speaks for its cluster. Another may be left over from an earlier one with the same IDs.
     private func removal(askedBy request: HTTPRequest) -> JoinStatus.Removal? {
         guard let member = request.values(of: JoinStatus.memberField).first.flatMap({ UInt64($0, radix: 16) }),
-            replica.hasRemoved(member), let own = replica.peerLinks?.identity
+            replica.status.leader != 0, replica.hasRemoved(member), let own = replica.peerLinks?.identity
         else { return nil }
         return JoinStatus.Removal(member: member, sender: own.member.value, importID: own.importID)
     }
@@ -150,7 +151,7 @@ extension ReplicaService {
         guard !unlisted.isEmpty else { return }
         let urls = unlisted.joined().joined(separator: ", ")
         Logger(label: "auto-join").warning(
-            "--initial-cluster lacks \(urls), so this member could found a second cluster if it lost its data; list all members"
+            "--initial-cluster lacks \(urls), so this member could bootstrap a second cluster if it lost its data; list all members"
         )
     }
 

@@ -39,7 +39,7 @@ struct JoinStatus: Codable, Equatable, Sendable {
     var hasRootPassword: Bool?
     /// Of a member with data, from 1.3 on: the flags with which it would start if it were empty.
     var ifEmpty: JoinFlags?
-    /// From 1.3 on: set if the sender has applied the removal of the member that `memberField` names.
+    /// From 1.3 on: set if the sender has a leader, and has applied the removal of the member that `memberField` names.
     var removal: Removal?
 
     struct Removal: Codable, Equatable, Sendable {

@@ -77,7 +77,7 @@ struct JoiningMember: Sendable {
         let silent = answers.silentMembers
         let advice = "If a majority has lost its data, see docs/runbooks/lost-quorum.md"
         if silent.isEmpty, !holders.isEmpty, holders.allSatisfy({ $0.status?.stage == .provisional }) {
-            return .wait(reason: "the founding of \(names) has no leader; it starts again if it has lost its quorum")
+            return .wait(reason: "the new cluster of \(names) has no leader; it starts again if it has lost its quorum")
         }
         guard holders.isEmpty else {
             let missing = silent.isEmpty ? "" : "; no answer from \(silent)"
@@ -102,21 +102,22 @@ struct JoiningMember: Sendable {
         }
         let founder = listed.peerURLs.keys.min() ?? name
         guard founder == name else {
-            return .wait(reason: "all members are empty, so \(founder) founds the cluster; see its log")
+            return .wait(reason: "all members are empty, so \(founder) bootstraps the cluster; see its log")
         }
         if restorePath.isEmpty, let other = answers.first(where: { $0.status?.restores == true }) {
             return .wait(
-                reason: "\(other.name) has --initial-restore, but this member founds the cluster; set that flag here")
+                reason:
+                    "\(other.name) has --initial-restore, but this member bootstraps the cluster; set that flag here")
         }
         // Such a member would admit clients before the archive has the new timeline.
         if let remote, let other = answers.first(where: { $0.status?.remote != remote }) {
             return .wait(
-                reason: "\(other.name) does not return from \(remote); give all members the same --archive-remote and "
+                reason: "\(other.name) does not restore from \(remote); give all members the same --archive-remote and "
                     + "--initial-restore")
         }
         if !hasRootPassword, let other = answers.first(where: { $0.status?.hasRootPassword == true }) {
             return .wait(
-                reason: "\(other.name) has --initial-root-password-file, but this member founds the cluster; "
+                reason: "\(other.name) has --initial-root-password-file, but this member bootstraps the cluster; "
                     + "set that flag here")
         }
         return .bootstrap
@@ -152,7 +153,7 @@ struct JoiningMember: Sendable {
     /// A cluster of this member alone, with random IDs. Call it only after the decision `bootstrap`.
     func makeNewCluster() -> BootstrapCluster {
         Logger(label: "auto-join").notice(
-            "all members of --initial-cluster are empty, so this one founds a new cluster")
+            "all members of --initial-cluster are empty, so this one bootstraps a new cluster")
         let own = BootstrapCluster.Member(id: .random(in: 1 ... .max), name: name, peerURLs: peerURLs)
         return BootstrapCluster(
             clusterID: .random(in: 1 ... .max), localID: own.id, members: [own], stage: .provisional)

@@ -38,7 +38,7 @@ struct RestoreForecast: Equatable {
             outlook = remote == own.remote ? .clear : .otherArchive
         } else if let founder = founders.last {
             outlook = .flagsDiffer
-            reason = "\(founder.listed.own.name) would found a cluster of its own; give all members the same flags"
+            reason = "\(founder.listed.own.name) would bootstrap a cluster of its own; give all members the same flags"
         } else if !members.contains(where: { $0.answer == .unknown }) {
             // The first member by name bootstraps the cluster, so its reason is the one that counts.
             let first = zip(starting, decisions).min { $0.0.listed.own.name < $1.0.listed.own.name }

@@ -49,7 +49,8 @@ final class RestoreForecaster {
         if forecast.outlook != nil {
             let reason = rejection ?? forecast.reason
             if let reason, reason != reportedReason {
-                Logger(label: "auto-join").warning("if all volumes were lost, a return would need a person: \(reason)")
+                Logger(label: "auto-join").warning(
+                    "if all volumes were lost, an automatic restore would wait: \(reason)")
             }
             reportedReason = reason
         }
