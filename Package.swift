@@ -235,7 +235,7 @@ let targets: [Target] = [
     module(
         "Storage/Recovery",
         [
-            "GoCompat", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair",
+            "SQLite", "GoCompat", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair",
             "EtcdFormats",
             "Bcrypt", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History", "OperatorText",
         ]),

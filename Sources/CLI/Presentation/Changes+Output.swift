@@ -4,27 +4,6 @@ import OperatorText
 
 // The text and JSON forms of changes. The JSON field names are stable; docs/history.md lists them.
 
-extension KeySpace {
-    package var name: String { "v\(rawValue)" }
-}
-
-extension ChangeAction {
-    package var name: String {
-        switch self {
-        case .set: "set"
-        case .create: "create"
-        case .update: "update"
-        case .compareAndSwap: "compareAndSwap"
-        case .delete: "delete"
-        case .compareAndDelete: "compareAndDelete"
-        case .expire: "expire"
-        case .refresh: "refresh"
-        case .put: "put"
-        case .revoke: "revoke"
-        }
-    }
-}
-
 extension KeyState {
     /// The value and the counters, under the names that the key's API gives them.
     package func json(in space: KeySpace) -> JSONValue {

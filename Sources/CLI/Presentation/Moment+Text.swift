@@ -5,7 +5,7 @@ import History
 package struct MomentSyntaxError: Error, Equatable, CustomStringConvertible {
     package let description: String
 
-    init(_ text: String) { description = "\(GoFormat.quoted(text)) is not a moment; use \(Moment.syntax)" }
+    init(_ text: String) { description = "\(GoFormat.quoted(text)) is not a point in time; use \(Moment.syntax)" }
 
     /// - Parameter offset: The seconds by which the local time is ahead of UTC.
     init(withoutZone time: Int64, offset: Int) {

@@ -14,6 +14,27 @@ package enum TimeText {
     }
 }
 
+extension KeySpace {
+    package var name: String { "v\(rawValue)" }
+}
+
+extension ChangeAction {
+    package var name: String {
+        switch self {
+        case .set: "set"
+        case .create: "create"
+        case .update: "update"
+        case .compareAndSwap: "compareAndSwap"
+        case .delete: "delete"
+        case .compareAndDelete: "compareAndDelete"
+        case .expire: "expire"
+        case .refresh: "refresh"
+        case .put: "put"
+        case .revoke: "revoke"
+        }
+    }
+}
+
 extension HistoryPosition {
     /// For example `index 42 (revision 17, 2026-11-21T11:22:33Z)`.
     package var text: String {
@@ -40,8 +61,7 @@ extension UnclearTime {
         let problem =
             switch reason {
             case .ambiguous: "that time is ambiguous, because the cluster's clock was set"
-            case .beforeFirstEntry:
-                "that time is before the first recorded entry: the cluster did not exist, or its clock was wrong"
+            case .beforeFirstEntry: "the cluster is younger than that: the time is before its first recorded entry"
             case .pastEnd: "that time is long after the last entry of this source, which may lack later changes"
             case .clocksDiffer: "that time is ambiguous, because this host's clock differs from the cluster's"
             }
@@ -66,9 +86,9 @@ extension HistoryError {
             "no history is retained; run the members with a --history-retention above 0 to record it, or read an archive"
         case .notRetained(let windows):
             "the query reaches beyond the retained history, whose window is \(windows.text); "
-                + "name moments within \(windows.count == 1 ? "that" : "one") window, or read an archive or an older backup with etcliteutl"
+                + "name points in time within \(windows.count == 1 ? "that" : "one") window, or read an archive or an older backup with etcliteutl"
         case .notYet(let last):
-            "that moment is beyond the retained history, which ends at \(last.text); "
+            "that point in time is beyond the retained history, which ends at \(last.text); "
                 + "name an earlier one (a plain number is a log index, and @N is a revision)"
         case .unclearTime(let unclear): unclear.message
         case .unreadable(let reason):

@@ -22,7 +22,7 @@ struct ListCommand: ParsableCommand {
     @Flag(name: .customLong("prefix"), help: "List the keys with this prefix (the default).")
     var hasPrefixFlag = false
 
-    @Option(help: Moment.help("List the keys as they were at this moment"), transform: Moment.option)
+    @Option(help: Moment.help("List the keys as they were at this point in time"), transform: Moment.option)
     var at: Moment?
 
     @Flag(name: .shortAndLong, help: "List v2 directories recursively.")
@@ -74,7 +74,7 @@ struct GetCommand: ParsableCommand {
     @Argument(help: "The key to read.")
     var key: String?
 
-    @Option(help: Moment.help("Read the key as it was at this moment"), transform: Moment.option)
+    @Option(help: Moment.help("Read the key as it was at this point in time"), transform: Moment.option)
     var at: Moment?
 
     @Flag(help: "Print the value byte for byte, without a newline.")
@@ -124,11 +124,11 @@ struct HistoryCommand: AsyncParsableCommand {
     var prefix = false
 
     @Option(
-        help: Moment.help("Show the changes after this moment, instead of all that are retained"),
+        help: Moment.help("Show the changes after this point in time, instead of all that are retained"),
         transform: Moment.option)
     var since: Moment?
 
-    @Option(help: Moment.help("Show the changes up to this moment"), transform: Moment.option)
+    @Option(help: Moment.help("Show the changes up to this point in time"), transform: Moment.option)
     var until: Moment?
 
     @Option(help: ArgumentHelp("Stop after this many changes; 0 shows all.", valueName: "count"))
@@ -148,6 +148,9 @@ struct HistoryCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("Leave out the keys with this prefix; may be repeated.", valueName: "prefix"))
     var exclude: [String] = []
 
+    @Option(help: ArgumentHelp("Write the changes to a new SQLite file, as the table history.", valueName: "file"))
+    var into: String?
+
     @OptionGroup var common: CommonOptions
 
     func validate() throws { _ = try target.key(key) }
@@ -158,13 +161,13 @@ struct HistoryCommand: AsyncParsableCommand {
             throw ValidationError("--action: \(error)")
         }
         try await target.query(target.key(key), isPrefix: prefix, common).printHistory(
-            since: since, until: until, filter: filter, limit: Int(clamping: limit), isBrief: brief)
+            since: since, until: until, filter: filter, limit: Int(clamping: limit), isBrief: brief, into: into)
     }
 }
 
 struct DiffCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "diff", abstract: "Show the keys that differ between two moments.",
+        commandName: "diff", abstract: "Show the keys that differ between two points in time.",
         usage: "etcliteutl diff <source> [<prefix>] --from <when> [<options>]",
         discussion: "Prints the keys in byte order; with -w json, one object per line."
     ).withExamples("/var/lib/etclite /config/ --from '10m ago'", "/mnt/archive --from @100 --to @200")
@@ -177,10 +180,10 @@ struct DiffCommand: AsyncParsableCommand {
     @Flag(name: .customLong("prefix"), help: "Compare the keys with this prefix (the default).")
     var hasPrefixFlag = false
 
-    @Option(help: Moment.help("The earlier moment"), transform: Moment.option)
+    @Option(help: Moment.help("The earlier point in time"), transform: Moment.option)
     var from: Moment
 
-    @Option(help: Moment.help("The later moment, instead of the present"), transform: Moment.option)
+    @Option(help: Moment.help("The later point in time, instead of the present"), transform: Moment.option)
     var to: Moment?
 
     @OptionGroup var common: CommonOptions
@@ -205,7 +208,7 @@ struct UsageCommand: AsyncParsableCommand {
     @Flag(name: .customLong("prefix"), help: "Count the keys with this prefix (the default).")
     var hasPrefixFlag = false
 
-    @Option(help: Moment.help("Count the keys as they were at this moment"), transform: Moment.option)
+    @Option(help: Moment.help("Count the keys as they were at this point in time"), transform: Moment.option)
     var at: Moment?
 
     @Option(help: ArgumentHelp("The number of path components after the prefix that name a group.", valueName: "count"))

@@ -117,7 +117,9 @@ final class FileHistory: HistorySource {
         if isBackup {
             if [.latest, .index(now.index), .revision(now.revision)].contains(moment) { return now }
             throw CommandError(
-                v3: "a backup has only one state, here \(now.text); name no moment, or use an archive as --source")
+                v3:
+                    "a backup has only one state, here \(now.text); name no point in time, or use an archive as --source"
+            )
         }
         let view = try view()
         return try view.changes.position(at: min(view.index(at: moment, in: space), now.index))

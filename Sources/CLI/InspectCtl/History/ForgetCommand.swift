@@ -11,7 +11,7 @@ import Recovery
 /// docs/history.md.
 struct ForgetCommand {
     static let command = Command(
-        name: "forget", usage: "Erases the history before a moment on every member",
+        name: "forget", usage: "Erases the history before a point in time on every member",
         argumentsUsage: "[options] --before <when>",
         description: """
             Erases old changes from each member's history, Raft log, base snapshots and set-aside files, and compacted values from its
@@ -23,7 +23,7 @@ struct ForgetCommand {
             """,
         examples: ["--before '1h ago'", "--before now --wait 30m"],
         flags: [
-            Flag("before", kind: .string(), usage: "erase the changes up to this moment (required)"),
+            Flag("before", kind: .string(), usage: "erase the changes up to this point in time (required)"),
             Flag(
                 "wait", kind: .duration(default: 600_000_000_000, text: "10m0s", allowsDays: true),
                 usage: "how long to wait for the members"),
@@ -90,7 +90,7 @@ struct ForgetCommand {
         }
         let choice = windows.isEmpty ? "" : "name one within \(windows.text), or "
         throw CommandError(
-            v3: "no member has the history of that moment, so nothing was erased; \(choice)use --before now")
+            v3: "no member has the history of that point in time, so nothing was erased; \(choice)use --before now")
     }
 
     /// Returns the statuses by member ID and, if one is missing, the errors.
@@ -126,7 +126,7 @@ struct ForgetCommand {
         console.line("  all files that it has set aside, whatever their age")
         for member in members { for path in statuses[member]?.setAside ?? [] { printItem(path, of: member) } }
         console.line("Old values will remain in:")
-        console.line("  the keys that had them at that moment, and the history of each such key's next change")
+        console.line("  the keys that had them at that point in time, and the history of each such key's next change")
         if max(compacted, 1) < position.revision {
             console.line(
                 "  the v3 revisions that are not compacted; first run: etclitectl compaction \(position.revision)")

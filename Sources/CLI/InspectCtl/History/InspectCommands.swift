@@ -45,10 +45,11 @@ package enum InspectCommands {
                 "by", kind: .strings, usage: "show only the changes of this user or client certificate; may be repeated"
             ),
             Flag("exclude", kind: .strings, usage: "leave out the keys with this prefix; may be repeated"),
+            Flag("into", kind: .string(), usage: "write the changes to a new SQLite file, as the table history"),
         ] + storeFlags, action: .v3(printHistory))
 
     private static let diff = Command(
-        name: "diff", usage: "Shows the keys that differ between two moments",
+        name: "diff", usage: "Shows the keys that differ between two points in time",
         argumentsUsage: "[options] [prefix] --from <when>",
         description: """
             Prints the keys that were added, changed or deleted, in byte order. With -w json, one object per line.
@@ -57,8 +58,8 @@ package enum InspectCommands {
             """,
         examples: ["/config/ --from '10m ago'", "--from @100 --to @200"],
         flags: [
-            Flag("from", kind: .string(), usage: "the earlier moment (required)"),
-            Flag("to", kind: .string(), usage: "the later moment, instead of the present"),
+            Flag("from", kind: .string(), usage: "the earlier point in time (required)"),
+            Flag("to", kind: .string(), usage: "the later point in time, instead of the present"),
             Flag("prefix", kind: .bool, usage: "compare the keys with this prefix (the default)"),
         ] + storeFlags, action: .v3(printDifferences))
 
@@ -107,7 +108,8 @@ package enum InspectCommands {
         }
         try await query(invocation, isPrefix: flags.bool("prefix")).printHistory(
             since: invocation.moment("since"), until: invocation.moment("until"), filter: filter,
-            limit: Int(clamping: flags.int("limit")), isBrief: flags.bool("brief"))
+            limit: Int(clamping: flags.int("limit")), isBrief: flags.bool("brief"),
+            into: flags.given.contains("into") ? flags.string("into") : nil)
     }
 
     @Sendable private static func printDifferences(_ invocation: V3.Invocation) async throws {
@@ -123,7 +125,7 @@ package enum InspectCommands {
 
     private static func query(_ invocation: V3.Invocation, isPrefix: Bool = true) throws -> KeyQuery {
         guard invocation.arguments.count <= 1 else {
-            throw CommandError(usage: "expected one key or prefix; quote a moment such as '10m ago'")
+            throw CommandError(usage: "expected one key or prefix; quote a point in time such as '10m ago'")
         }
         return try KeyQuery(
             KeyArgument(invocation.arguments.first ?? "", isPrefix: isPrefix),

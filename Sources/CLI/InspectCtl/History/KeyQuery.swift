@@ -1,4 +1,5 @@
 import Ctl
+import GoCompat
 import History
 import InspectProto
 import OperatorText
@@ -36,10 +37,16 @@ package struct KeyQuery {
 
     /// Prints what is retained even if the query reaches beyond it, and fails afterwards.
     ///
-    /// - Parameter limit: 0 for all changes.
-    package func printHistory(since: Moment?, until: Moment?, filter: ChangeFilter, limit: Int, isBrief: Bool)
-        async throws
-    {
+    /// - Parameters:
+    ///   - limit: 0 for all changes.
+    ///   - path: A new SQLite file, which gets the changes instead of standard output.
+    package func printHistory(
+        since: Moment?, until: Moment?, filter: ChangeFilter, limit: Int, isBrief: Bool, into path: String? = nil
+    ) async throws {
+        if path == "" || path == "-" { throw StorageError.rejected("--into needs the name of a new file") }
+        if path != nil, isBrief { throw StorageError.rejected("--into always writes the values; omit --brief") }
+        let export = try path.map(HistoryExport.init)
+        if let export { InterruptCleanup.remove(export.partialPath) }
         let history = try await openHistory(from: since, to: until)
         if let since, history.isInFuture(since) { errorLine("--since is in the future; check its date and time zone.") }
         let end = if let until { try await history.index(until: until) } else { history.now.index }
@@ -49,18 +56,29 @@ package struct KeyQuery {
         for (start, end) in ranges where start < end && count < limit {
             // A member that ignores the filter would need a request for every few changes.
             let pageSize = filter.isEmpty ? limit - count : Int.max
+            var failure: StorageError?
             try await history.visitChanges(
                 of: name.keys(in: history.space), matching: filter, after: start, upTo: end, pageSize: pageSize
-            ) {
-                line($0.output(isJSON: isJSON, isBrief: isBrief))
+            ) { change in
+                if let export {
+                    do throws(StorageError) { try export.append(change) } catch { failure = error }
+                } else {
+                    line(change.output(isJSON: isJSON, isBrief: isBrief))
+                }
                 count += 1
-                return count < limit
+                return count < limit && failure == nil
             }
+            if let failure { throw failure }
         }
         noteFiltering(history.isFiltered)
+        if shortfall != nil, since == nil { try history.requireUsableHistory(hasFoundChanges: count > 0) }
+        if let export, let path {
+            try export.finish()
+            let summary: JSONValue = ["file": path, "changes": count]
+            line(isJSON ? summary.line : "Wrote \(count) \(count == 1 ? "change" : "changes") to \(path).")
+        }
         if let shortfall {
             guard since == nil else { throw shortfall }
-            try history.requireUsableHistory(hasFoundChanges: count > 0)
             errorLine("The retained history is \(await history.allWindows().text).")
         }
         guard count == 0 else { return }

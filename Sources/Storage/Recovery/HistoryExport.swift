@@ -1,0 +1,66 @@
+import GoCompat
+import History
+import OperatorText
+import SQLite
+import StorageFiles
+
+/// A new, plain SQLite file with one table, `history`, which has the columns of the view of that name in a log segment.
+///
+/// The file holds raw values, so only its owner may read it. It gets its name in `finish`, and replaces no file. See
+/// "The whole history in one table" in docs/sql.md.
+package final class HistoryExport {
+    private let staged: StagedFile
+    private let connection: Connection
+    private let insert: Statement
+
+    /// The unfinished file, which is alone in its directory.
+    package var partialPath: String { staged.path }
+
+    // SQLite would sort the keys of a later index in memory (`temp_store`), so the index grows with the table.
+    private static let schema = """
+        CREATE TABLE history(
+            "index" INTEGER, revision INTEGER, time TEXT, api TEXT, action TEXT, key TEXT, value TEXT,
+            previous_value TEXT, user TEXT, client TEXT, raw_key BLOB
+        );
+        CREATE INDEX history_key ON history(key);
+        """
+
+    package init(_ path: String) throws(StorageError) {
+        staged = try StagedFile(for: path)
+        // SQLite keeps the permissions of a file that exists.
+        try staged.create()
+        try staged.endAppending()
+        connection = try Connection(staged.path, as: .scratch, copyOf: path)
+        // A defensive connection cannot turn its journal off, and a file of it would outlive an interruption.
+        try connection.execute("PRAGMA journal_mode=MEMORY; BEGIN; " + Self.schema)
+        insert = try connection.prepare("INSERT INTO history VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")
+    }
+
+    deinit { connection.close() }
+
+    package func append(_ change: KeyChange) throws(StorageError) {
+        try insert.bind(1, Int64(clamping: change.index))
+        try insert.bind(2, change.revision)
+        try insert.bind(3, text: RFC3339(nanoseconds: change.time).text(.nanoseconds))
+        try insert.bind(4, text: change.space.name)
+        try insert.bind(5, text: change.action.name)
+        try insert.bind(6, text: change.key)
+        try bind(7, optionalText: change.after?.value)
+        try bind(8, optionalText: change.before?.value)
+        try bind(9, optionalText: change.user)
+        try insert.bind(10, text: change.client)
+        try insert.bind(11, blob: change.key)
+        try insert.run()
+    }
+
+    private func bind(_ position: Int32, optionalText bytes: [UInt8]?) throws(StorageError) {
+        if let bytes { try insert.bind(position, text: bytes) } else { try insert.bindNull(position) }
+    }
+
+    /// Syncs the file, and gives it its name.
+    package func finish() throws(StorageError) {
+        try connection.execute("COMMIT")
+        connection.close()
+        try staged.publish()
+    }
+}

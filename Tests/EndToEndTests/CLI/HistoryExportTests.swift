@@ -1,0 +1,80 @@
+import Foundation
+import TestSupport
+import Testing
+
+@Suite("history --into", .blocking)
+struct HistoryExportTests {
+    private let testDir: TestDirectory
+    private let server: Server
+    private let data: String
+
+    init() throws {
+        testDir = try TestDirectory()
+        data = testDir("data")
+        server = try Server(data)
+        let client = V3JSONClient(port: server.port)
+        let binary = Data([0, 255, 10]).base64EncodedString()
+        _ = try client.call("kv/put", ["key": binary, "value": binary])
+        for value in ["blue", "", "green"] { _ = try client.put("/app/colour", value) }
+        _ = try client.call("kv/deleterange", ["key": V3JSONClient.base64("/app/colour")])
+    }
+
+    private func query(_ file: String, _ sql: String) throws -> String {
+        try Run("sqlite3", ["-readonly", "-header", file, sql]).text
+    }
+
+    private func export(to file: String) throws -> Run {
+        try Run(Program.offlineTool, ["history", data, "", "--prefix", "--v3", "--into", file])
+    }
+
+    @Test func tableEqualsTheViewOfASegmentFromFilesAndFromACluster() throws {
+        let endpoint = "127.0.0.1:\(server.port)"
+        let live = try Run(
+            Program.client, ["--endpoints", endpoint, "history", "", "--prefix", "--into", testDir("a")])
+        #expect(live.text == "Wrote 5 changes to \(testDir("a")).\n")
+        _ = try server.stop()
+        #expect(try export(to: testDir("b")).succeeded)
+
+        let sql = "select *, quote(value), quote(previous_value), quote(user), hex(key), typeof(key) from history"
+        let history = data + "/member/history/"
+        let segment = try #require(Files.names(history).first { $0.hasPrefix("log-") && $0.hasSuffix(".db") })
+        let expected = try query(history + segment, sql + " where api = 'v3'")
+        #expect(expected.contains("green"))
+        for file in [testDir("a"), testDir("b")] {
+            #expect(try query(file, sql) == expected)
+            #expect(try query(file, "explain query plan select * from history where key = 'k'").contains("INDEX"))
+            #expect(try FileManager.default.attributesOfItem(atPath: file)[.posixPermissions] as? Int == 0o600)
+        }
+        // It is the user's file, unlike a backup.
+        #expect(try Run("sqlite3", [testDir("a"), "create index by_client on history(client); vacuum"]).succeeded)
+    }
+
+    @Test func fileIsNotReplacedAndAFailureLeavesNone() throws {
+        try Data("mine".utf8).write(to: URL(filePath: testDir("taken")))
+        let before = Files.names(testDir("")).sorted()
+        #expect(try export(to: testDir("taken")).text.contains("already exists"))
+        #expect(try Files.read(testDir("taken")) == Array("mine".utf8))
+        let missing = try Run(Program.offlineTool, ["history", testDir("none"), "k", "--into", testDir("new")])
+        #expect(!missing.succeeded && Files.names(testDir("")).sorted() == before)
+    }
+
+    @Test func interruptedCommandLeavesNothing() throws {
+        let out = testDir("out")
+        try FileManager.default.createDirectory(atPath: out, withIntermediateDirectories: true)
+        // The command waits for a member that does not answer.
+        kill(server.child.pid, SIGSTOP)
+        let options = ["--endpoints", "127.0.0.1:\(server.port)", "--dial-timeout=5m", "--command-timeout=5m"]
+        let command = try Child(
+            Program.client, options + ["history", "k", "--into", out + "/changes.db"], output: testDir("log"))
+        // The mask of the signals that have a handler.
+        try #require(
+            eventually(within: 60) {
+                let status = (try? String(contentsOfFile: "/proc/\(command.pid)/status", encoding: .utf8)) ?? ""
+                let mask = status.firstMatch(of: /SigCgt:\s*(\w+)/).flatMap { UInt64($0.1, radix: 16) } ?? 0
+                return mask & 1 << UInt64(SIGTERM - 1) != 0 && !Files.names(out).isEmpty
+            })
+        kill(command.pid, SIGTERM)
+        #expect(command.wait(seconds: 60) == .signal(SIGTERM))
+        #expect(Files.names(out).isEmpty)
+    }
+}
