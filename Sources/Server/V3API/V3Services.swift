@@ -124,8 +124,7 @@ package final class V3Services {
             Etcdserverpb_LeaseLeasesResponse.self,
             lease.leases)
         add(
-            "Lease/LeaseKeepAlive", ["lease/keepalive"],
-            context.authorizer.policy.isLegacy ? .keys(.v3) : .v3KeysAsUser,
+            "Lease/LeaseKeepAlive", ["lease/keepalive"], .leaseRenewal,
             .of(Etcdserverpb_LeaseKeepAliveRequest.self, Etcdserverpb_LeaseKeepAliveResponse.self),
             .stream { KeepAliveCall(context, $0, $1) })
     }

@@ -139,7 +139,7 @@ struct PatroniTests {
     }
 }
 
-/// Patroni and PostgreSQL on the v3 API.
+/// Patroni and PostgreSQL on the v3 API, with the user and the flag of docs/patroni.md.
 @Suite("Patroni, etcd3", .blocking, .enabled(if: PatroniNode.isAvailable, "needs patroni, python3-etcd and postgresql"))
 struct PatroniV3Tests {
     @Test(
@@ -147,18 +147,32 @@ struct PatroniV3Tests {
     )
     func patroniElectsRenewsAndFailsOverOnV3() throws {
         let testDir = try TestDirectory()
-        let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--legacy-auth", "--bcrypt-cost=4"])
         try cluster.start()
+        @discardableResult func ctl(_ line: String) throws -> String {
+            let endpoints = cluster.members.filter(\.isRunning).map { "127.0.0.1:\($0.port)" }.joined(separator: ",")
+            let options = ["--endpoints", endpoints, "--dial-timeout=30s", "--command-timeout=30s"]
+            let run = try Run(
+                Program.client, options + line.components(separatedBy: " "), environment: ["ETCDCTL_API": "3"])
+            guard run.succeeded else { throw Failure("\(line): \(run.text)") }
+            return run.text
+        }
+        for line in [
+            "user add root:r", "user grant-role root root", "role add patroni",
+            "role grant-permission patroni readwrite /service/ --prefix", "user add patroni:p",
+            "user grant-role patroni patroni", "auth enable",
+        ] { try ctl(line) }
         let hosts = cluster.ports.map { "\"127.0.0.1:\($0)\"" }.joined(separator: ", ")
-        let one = try PatroniNode("one", in: testDir, api: "etcd3", etcd: "{hosts: [\(hosts)]}")
-        let two = try PatroniNode("two", in: testDir, api: "etcd3", etcd: "{hosts: [\(hosts)]}")
-        func keyState(_ name: String) throws -> V3JSONClient.KeyState? {
-            for member in cluster.members where member.isRunning {
-                return try V3JSONClient(port: member.port).range("/service/demo/").states.first {
-                    $0.key == "/service/demo/" + name
-                }
-            }
-            return nil
+        let etcd = "{hosts: [\(hosts)], username: patroni, password: p}"
+        let one = try PatroniNode("one", in: testDir, api: "etcd3", etcd: etcd)
+        let two = try PatroniNode("two", in: testDir, api: "etcd3", etcd: etcd)
+        func keyState(_ name: String) throws -> (value: String, created: Substring, lease: Int64)? {
+            let text = try ctl("--user root:r get /service/demo/\(name) -w fields")
+            guard let value = text.firstMatch(of: /"Value" : "(.*)"/),
+                let created = text.firstMatch(of: /"CreateRevision" : (\d+)/),
+                let lease = text.firstMatch(of: /"Lease" : (\d+)/).flatMap({ Int64($0.1) })
+            else { return nil }
+            return (String(value.1).replacing("\\", with: ""), created.1, lease)
         }
         func awaitLeader(_ name: String) throws {
             guard try eventually(within: 90, pause: PatroniNode.pollSeconds, { try keyState("leader")?.value == name })
@@ -179,15 +193,13 @@ struct PatroniV3Tests {
         // The lease is kept alive through the remaining members.
         let leader = try cluster.leader()
         leader.kill()
-        let client = V3JSONClient(port: try cluster.leader().port)
-        let key = try client.call("kv/range", ["key": V3JSONClient.base64(first.key)])?["kvs"] as? [[String: Any]]
-        let lease = try #require(key?.first?["lease"] as? String)
+        _ = try cluster.leader()
         // The new leader has restarted the TTL of 20 s. After this time, only a renewal leaves 17 s of it.
         let end = monotonicSeconds + Double(Soak.count(7, soak: 25))
-        let isRenewed = try eventually(within: 60) {
+        let isRenewed = try eventually(within: 60, pause: PatroniNode.pollSeconds) {
             guard monotonicSeconds > end else { return false }
-            let remaining = try client.call("lease/timetolive", ["ID": lease])?["TTL"] as? String
-            return Int(remaining ?? "") ?? 0 >= 17
+            let text = try ctl("--user root:r lease timetolive \(String(first.lease, radix: 16))")
+            return text.firstMatch(of: /remaining\((\d+)s\)/).flatMap { Int($0.1) } ?? 0 >= 17
         }
         #expect(isRenewed, "\(one.log.suffix(3000))")
         #expect(try keyState("leader")?.created == first.created, "\(one.log.suffix(3000))")

@@ -42,6 +42,8 @@ struct StricterRulesTests {
         try #require(try V3JSONClient(port: member.port).call("lease/grant", ["ID": 7, "TTL": 600]) != nil)
         try #require(try ctl("put /secret s --lease 7").succeeded)
         try enableAuth()
+        func hints() -> Int { member.log.ranges(of: "start every member with --legacy-auth (").count }
+        #expect(try !ctl("get /secret").succeeded && hints() == 0, "the flag would not allow that")
 
         for line in [
             "member list", "endpoint status", "alarm list", "lease keep-alive --once 7", "--user app:p lease list",
@@ -51,6 +53,7 @@ struct StricterRulesTests {
             #expect(run.succeeded == isLegacy, "\(line): \(run.text)")
         }
         #expect(try member.client().request("GET", "/v2/members").isSuccess == isLegacy)
+        #expect(eventually(within: 30) { hints() == (isLegacy ? 0 : 1) })
 
         for line in ["get /secret", "lease revoke 7", "lease timetolive 7 --keys", "defrag", "user list"] {
             #expect(try !ctl(line).succeeded, "\(line)")

@@ -33,12 +33,14 @@ package enum AccessRule: Equatable, Sendable {
     case rootOf(API, Consistency)
     /// The local `rootOf` v3; under the legacy rules also `v3KeysAsUser`.
     case compaction
+    /// `v3KeysAsUser`; under the legacy rules, the v3 keys must only not be closed.
+    case leaseRenewal
 
     package var isLinearizable: Bool {
         switch self {
         case .root(let consistency), .rootOf(_, let consistency): consistency == .linearizable
         case .v3Account: true
-        case .anyone, .clusterInfo, .keys, .v3KeysAsUser, .compaction: false
+        case .anyone, .clusterInfo, .keys, .v3KeysAsUser, .compaction, .leaseRenewal: false
         }
     }
 }
@@ -68,6 +70,13 @@ package struct AccessPolicy: Equatable, Sendable {
 
     package init() {}
 
+    /// This policy with `--legacy-auth`.
+    package var legacy: AccessPolicy {
+        var policy = self
+        policy.isLegacy = true
+        return policy
+    }
+
     package func allows(_ rule: AccessRule, _ caller: Principal = Principal(), in state: AuthStores) -> Bool {
         guard state.v2.isEnabled || state.v3.isEnabled else { return true }
         let isV2User = state.v2.isEnabled && caller.v2.flatMap { state.v2.user($0) } != nil
@@ -89,6 +98,7 @@ package struct AccessPolicy: Equatable, Sendable {
         case .rootOf(.v3, _): state.v3.isEnabled ? isV3Root : isV2Root
         case .compaction:
             allows(.rootOf(.v3, .local), caller, in: state) || isLegacy && allows(.v3KeysAsUser, caller, in: state)
+        case .leaseRenewal: allows(isLegacy ? .keys(.v3) : .v3KeysAsUser, caller, in: state)
         }
     }
 

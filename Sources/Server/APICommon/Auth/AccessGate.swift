@@ -45,6 +45,9 @@ package final class AccessGate {
     /// returns.
     package func admit(_ caller: Caller, _ rule: AccessRule, then: @escaping (Rejection?) -> Void) {
         check(caller, rule) { [self] rejection in
+            if rejection != nil, authorizer.policy.legacy.allows(rule, principal(of: caller), in: replica.authStores) {
+                LegacyAuthHint.log(rejecting: caller)
+            }
             guard rejection == nil, rule.isLinearizable else { return then(rejection) }
             caller.catchUp(replica) { [self] reason in
                 if let reason { return then(.unavailable(reason)) }
@@ -57,6 +60,10 @@ package final class AccessGate {
     /// Whether an admitted caller still passes `rule`, for a handler that has waited. A password change invalidates an
     /// identity.
     package func stillAllows(_ caller: Caller?, _ rule: AccessRule) -> Bool {
+        authorizer.policy.allows(rule, principal(of: caller), in: replica.authStores)
+    }
+
+    private func principal(of caller: Caller?) -> AccessPolicy.Principal {
         let state = replica.authStores
         var principal = AccessPolicy.Principal()
         if let identity = caller?.v2Identity, state.v2.user(identity.user)?.password == identity.password {
@@ -65,7 +72,7 @@ package final class AccessGate {
         if let identity = caller?.identity, state.v3.user(identity.user)?.password == identity.password {
             principal.v3 = identity.user
         }
-        return authorizer.policy.allows(rule, principal, in: state)
+        return principal
     }
 
     private func check(_ caller: Caller, _ rule: AccessRule, then: @escaping (Rejection?) -> Void) {
@@ -75,7 +82,7 @@ package final class AccessGate {
         switch rule {
         // Closed keys stay closed regardless of credentials.
         case .anyone, .keys: return then(.denied(.permissionDenied))
-        case .v3KeysAsUser: if !replica.isV3AuthEnabled { return then(.denied(.permissionDenied)) }
+        case .v3KeysAsUser, .leaseRenewal: if !replica.isV3AuthEnabled { return then(.denied(.permissionDenied)) }
         case .clusterInfo, .v3Account, .root, .rootOf, .compaction:
             if let credentials = BasicCredentials(caller.token) {
                 return checkPassword(credentials, caller, rule, then: then)
@@ -131,7 +138,7 @@ package final class AccessGate {
         switch rule {
         case .root, .rootOf, .compaction:
             return .denied(replica.v3AuthStore.user(user) == nil ? .userNotFound : .permissionDenied)
-        case .anyone, .clusterInfo, .keys, .v3KeysAsUser, .v3Account: return .denied(.permissionDenied)
+        case .anyone, .clusterInfo, .keys, .v3KeysAsUser, .v3Account, .leaseRenewal: return .denied(.permissionDenied)
         }
     }
 }

@@ -99,6 +99,7 @@ final class LeaseService {
                 let checked = context.authorizer.policy.isLegacy ? [] : listing.leases
                 context.leaseAuthorizer.check(caller, may: .read, leases: checked[...]) { error in
                     extendLifetime(place)
+                    if error == .permissionDenied { LegacyAuthHint.log(rejecting: caller) }
                     completion(error.map { .failure($0) } ?? .success(listing.response))
                 }
             }
@@ -205,6 +206,7 @@ final class KeepAliveCall: RequestStream {
             }
             context.admitChange(checking: isOpenToAll ? [] : [lease], by: caller) { [weak self] error, place in
                 guard let self, !hasEnded else { return }
+                if error == .permissionDenied { LegacyAuthHint.log(rejecting: caller) }
                 if let error { return finish(error) }
                 context.kv.keepAlive(lease: lease) { [weak self] in
                     extendLifetime(place)
