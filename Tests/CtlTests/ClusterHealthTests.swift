@@ -98,7 +98,7 @@ struct ClusterHealthTests {
     @Test func newArchiveIsNoProblemButOneWithAGapIs() {
         let empty = archive(["restorable": 0, "newest_index": 0])
         let new = health(empty + "etclite_history_oldest_index 0")
-        #expect(new.verdict == .healthy && new.text.contains("disks: all writes so far"))
+        #expect(new.verdict == .healthy && new.text.contains("lost: all writes so far"))
         #expect(health(empty + "etclite_history_oldest_index 90").verdict == .unknown, "restored data is not safe yet")
         #expect(health(archive(["restorable": 0])).problems.map(\.alert) == [.archiveNotRestorable])
         #expect(health(archive(["restorable": 0]), archive()).verdict == .healthy)
@@ -146,18 +146,19 @@ struct ClusterHealthTests {
         let enabled = archive() + "etclite_archive_return_enabled 1\netclite_archive_return_checked 1\n"
         let clear = enabled + "etclite_archive_return_blocked{reason=\"none\"} 0"
         #expect(health(enabled).verdict == .unknown)
-        #expect(health(clear).verdict == .healthy && health(clear).text.contains("itself: yes"))
+        #expect(health(clear).verdict == .healthy && health(clear).text.contains("restore: yes"))
         let unchecked = clear.replacing("checked 1", with: "checked 0")
         #expect(
-            health(clear, unchecked).verdict == .healthy && health(clear, unchecked).text.contains("itself: not known"))
-        #expect(health(unchecked, archive()).text.contains("itself: no;"))
+            health(clear, unchecked).verdict == .healthy && health(clear, unchecked).text.contains("restore: not known")
+        )
+        #expect(health(unchecked, archive()).text.contains("restore: no, because"))
         for reason in [
             "unreachable", "empty", "no_latest_timeline", "other_timeline", "gap", "two_histories",
             "cold_storage", "invalid_flags", "cluster_state_existing", "listed_member_missing", "flags_differ",
             "of_a_later_release",
         ] {
             let blocked = health(enabled + "etclite_archive_return_blocked{reason=\"\(reason)\"} 1")
-            #expect(blocked.problems.last?.alert == .returnBlocked && blocked.text.contains("itself: no, it would"))
+            #expect(blocked.problems.last?.alert == .returnBlocked && blocked.text.contains("restore: no, it would"))
             #expect(
                 blocked.text.contains("possibly everything")
                     == ["empty", "gap", "two_histories", "cold_storage"].contains(reason))

@@ -53,6 +53,14 @@ struct OwnCommandTests {
         }
     }
 
+    @Test func mistypedWordGetsAShortError() async {
+        let outcome = await run("get --prefx k", api: "3")
+        #expect(outcome.out.isEmpty)
+        #expect(outcome.err == "Error: unknown flag: --prefx\nRun 'etclitectl get --help' for usage.\n")
+        let error = #expect(throws: ValidationError.self) { try Etcliteutl.requireKnownCommand("stauts") }
+        #expect(error?.message == "unknown command 'stauts'; did you mean 'status'?")
+    }
+
     @Test func helpListsOurCommandsApart() async {
         let page = await run("--help").out
         func names(_ heading: String) -> [String] {

@@ -92,7 +92,7 @@ def three_members_return_only_when_all_are_empty(archive):
     cluster.lose([third])
     third.command.append("--initial-restore=")
     third.start()
-    cluster.expect_waiting("m2 does not return from")
+    cluster.expect_waiting("m2 does not restore from")
     assert "restoring" not in first.log()
     third.kill()
     third.command.pop()
@@ -291,7 +291,7 @@ def status_counts_the_writes_that_were_dropped_during_an_outage(archive):
     assert until(lambda: cluster.keys.update(cluster.put(100_000)) or "drops entries" in member.log(), 90, 0)
     for _ in range(2):
         assert until(lambda: metrics(member).get('etclite_archive_restorable{destination="remote"}') == "0", 30, 0.3)
-        assert "Lost with all disks: possibly everything" in status(member)
+        assert "all disks are lost: possibly everything" in status(member)
         member.stop()
         cluster.start()
         member.wait_until_serving()
@@ -337,7 +337,7 @@ def old_volumes_that_overtake_the_archive_do_not_spoil_it(archive):
         member.wait_until_serving()
         cluster.expect_outlook("other_timeline", member)
     text = status(cluster.founder)
-    assert not cluster.returns or "Returns by itself: no, it would return with another" in text, text
+    assert not cluster.returns or "Automatic restore: no, it would restore another" in text, text
     cluster.keys = archived
     cluster.lose_and_recover()
     cluster.expect_keys()
@@ -347,8 +347,8 @@ def expect_two_histories(cluster):
     cluster.expect_outlook("two_histories")
     expect_log(cluster.founder, "have different histories for the same indexes")
     text = status(cluster.founder)
-    assert "Lost with all disks: possibly everything" in text, text
-    assert not cluster.returns or "Returns by itself: no, it would wait, because two copies" in text, text
+    assert "all disks are lost: possibly everything" in text, text
+    assert not cluster.returns or "Automatic restore: no, it would wait, because two copies" in text, text
 
 
 @runs_with(Remote, Directory)

@@ -2,7 +2,7 @@ import History
 import Presentation
 import Testing
 
-@Suite("Naming a moment")
+@Suite("Naming a point in time")
 struct MomentTests {
     private static let second: Int64 = 1_000_000_000
     private static let now = 1_000_000 * second

@@ -53,7 +53,7 @@ struct ArchiveRestoreTests {
         #expect(
             try index(.revision(Int64(state.keysIndex)), .v2)
                 == log.states.firstIndex { $0.keysIndex == state.keysIndex })
-        #expect(failure { try index(.index(61)) }.contains("ends before that moment"))
+        #expect(failure { try index(.index(61)) }.contains("ends before that point in time"))
         #expect(failure { try index(.time(ModelLog.time(-5))) }.contains("did not exist"))
     }
 

@@ -14,6 +14,7 @@ import StorageFiles
     ProgressLog.send { Output.standardError($0) }
     defer { ProgressPrinter.stop() }
     do {
+        try Etcliteutl.requireKnownCommand(arguments.first)
         var command = try Etcliteutl.parseAsRoot(arguments)
         // The recorder never ends, and has a log.
         if !(command is RecordCommand) { ProgressPrinter.start("reading") }
@@ -45,10 +46,17 @@ import StorageFiles
 struct Etcliteutl: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "etcliteutl",
-        abstract:
-            "Inspect, back up, restore and rebuild etclite data directories. Only prune, defrag, mark-new and choose modify their input.",
+        abstract: "The recovery tool of etclite. It inspects, backs up, restores and rebuilds a member's data.",
         discussion: """
-            A data directory can be inspected or backed up while a server is running on it.
+            Most useful:
+              etcliteutl status DIR                    What does this directory hold?
+              etcliteutl verify DIR                    Is anything corrupt?
+              etcliteutl history DIR KEY               Who changed this key, and when?
+              etcliteutl backup DIR FILE               Back it up
+              etcliteutl restore FILE --data-dir NEW   Restore that backup
+
+            A data directory can be inspected or backed up while a server is running on it. Only prune, defrag, mark-new and \
+            choose modify their input.
             The commands of etcd's etcdutl also work, with its syntax and exit codes: snapshot status, snapshot restore, hashkv, \
             defrag and version.
             Exit codes: 0 success; 1 a problem was found or the operation was rejected; 2 I/O or usage error.
@@ -62,4 +70,14 @@ struct Etcliteutl: ParsableCommand {
             PruneCommand.self, ReplayCommand.self, SalvageCommand.self, CompactCommand.self, RecordCommand.self,
             MarkNewCommand.self, ChooseCommand.self, CompletionCommand.self,
         ])
+
+    /// ArgumentParser would call a mistyped command, and all that follows it, "unexpected arguments".
+    static func requireKnownCommand(_ word: String?) throws {
+        let names = configuration.subcommands.flatMap { [$0._commandName] + $0.configuration.aliases } + ["help"]
+        guard let word, !word.hasPrefix("-"), !names.contains(word) else { return }
+        let hint = names.filter { Spelling.distance(word, $0) <= 2 }.min {
+            Spelling.distance(word, $0) < Spelling.distance(word, $1)
+        }
+        throw ValidationError("unknown command '\(word)'" + (hint.map { "; did you mean '\($0)'?" } ?? ""))
+    }
 }

@@ -4,7 +4,7 @@ import InspectProto
 import OperatorText
 import Presentation
 
-/// `etclitectl upgrade`. See "Upgrade" in docs/operations.md.
+/// `etclitectl upgrade`. See docs/upgrading.md.
 enum UpgradeCommands {
     static let command = Command(
         name: "upgrade", usage: "Shows and finalizes an upgrade of etclite", argumentsUsage: "<subcommand>",

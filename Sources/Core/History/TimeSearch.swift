@@ -31,7 +31,7 @@ package struct UnclearTime: Equatable, Codable, Sendable {
     }
 }
 
-/// Resolves a time to a log index, for all commands and sources. See "Naming a moment" in docs/history.md.
+/// Resolves a time to a log index, for all commands and sources. See "Naming a point in time" in docs/history.md.
 ///
 /// A step does not tell since when the clock was wrong. The entries are therefore read twice: with their recorded
 /// times, and with the later steps added. A time is accepted if the clock passes it once, at the same entry, in all

@@ -117,7 +117,8 @@ extension ArchivedTimeline {
                 guard part.windows.isEmpty else { return part }
                 let errors = part.unreadable.map { "; \($0.error)" }.joined()
                 throw .rejected(
-                    "\(path) does not have that moment\(errors). It has: \(try describedOutline().restorableText)")
+                    "\(path) does not have that point in time\(errors). It has: \(try describedOutline().restorableText)"
+                )
             }
             if part.unreadable.isEmpty,
                 part.windows.contains(where: { $0.contains(start) && (end == .max || $0.contains(end)) })

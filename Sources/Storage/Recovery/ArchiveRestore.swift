@@ -165,9 +165,10 @@ extension ArchivedTimeline {
             position = try history.position(at: history.index(at: moment, in: space, followedBy: sequel))
         } catch {
             switch error {
-            case .notRetained: throw rejection("the archive does not have the state at that moment")
+            case .notRetained: throw rejection("the archive does not have the state at that point in time")
             case .notYet(let last):
-                throw rejection("the archive ends before that moment, at \(last.label) and revision \(last.revision)")
+                throw rejection(
+                    "the archive ends before that point in time, at \(last.label) and revision \(last.revision)")
             case .unclearTime(let unclear): throw rejection(unclear.message)
             case .unreadable(let reason): throw rejection(reason)
             }
@@ -197,7 +198,7 @@ extension HistoryExtent {
     fileprivate func sequel(of part: RecordedHistory) -> RecordedHistory.Sequel {
         // Otherwise the file with the next entry has proved to be unusable.
         guard let end = windows.last?.end, end.index == part.windows.last?.end.index else {
-            return .unreadable("the archive does not have the state at that moment")
+            return .unreadable("the archive does not have the state at that point in time")
         }
         return unreadableAfterEnd.isEmpty
             ? .unknown : .unreadable("the archive continues after \(end.label), but those entries cannot be read")

@@ -179,7 +179,7 @@ struct ReplaySource {
     {
         var replay = replay
         let (limit, isExact) = try limit(for: moment, in: space)
-        guard limit > 0 else { throw .rejected("--to: the first entry has index 1; choose a later moment") }
+        guard limit > 0 else { throw .rejected("--to: the first entry has index 1; choose a later point in time") }
         if case .revision(let revision) = moment, !isExact {
             replay.isComplete = { $0.revision(of: space) >= revision }
         }
@@ -217,7 +217,7 @@ struct ReplaySource {
         } catch {
             switch error {
             case .notYet: return (.max, false)
-            case .notRetained: throw unreachable("that moment")
+            case .notRetained: throw unreachable("that point in time")
             case .unclearTime(let unclear): throw .rejected("--to: \(unclear.message)")
             case .unreadable(let reason): throw .rejected("\(reason); give --to as a log index, or move that file away")
             }

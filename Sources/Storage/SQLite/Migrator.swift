@@ -59,7 +59,7 @@ package enum Migrator {
         guard applicationID != 0 else {
             return .rejected(
                 "\(file) has an unknown format: it has no application ID. If it is from 1.0.0-rc.1, make a backup with that "
-                    + "version, and give it to etcliteutl restore; see \"Upgrade\" in docs/operations.md")
+                    + "version, and give it to etcliteutl restore; see docs/upgrading.md")
         }
         return .rejected(
             "\(file) has an unknown format: its application ID or schema number is not valid for this kind of file; "

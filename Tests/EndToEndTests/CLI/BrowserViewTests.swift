@@ -140,6 +140,9 @@ struct BrowserViewTests {
         #expect(try command(before: last, api: "v2") == "etclitectl revert /d --to \(last - 1) --v2 --until \(last)")
 
         let deletion = try view.index("@5")
+        #expect(
+            try view.query("moment?api=v3&prefix=&at=\(deletion - 1)")["command"] as? String
+                == "etclitectl revert '' --to \(deletion - 1) --deleted-only", "it must not remove /app/later")
         let offered = try command(before: deletion)
         #expect(offered == "etclitectl revert /app/ --to \(deletion - 1) --until \(deletion)")
         _ = try InspectOutput(port: server.port, offered.components(separatedBy: " ").dropFirst() + ["--yes"])

@@ -32,11 +32,11 @@ struct StatusTests {
         try cluster.start()
         let port = try cluster.leader().port
         let victim = try #require(cluster.members.first { $0.port != port })
-        try expect("Healthy: 3 of 3 members; can lose 1\n", " leader ", "no archive", "itself: no", at: port)
+        try expect("Healthy: 3 of 3 members; can lose 1\n", " leader ", "Continuous backup: not configured", at: port)
 
         // The verdict is Unknown until the peers close their connections to it, and Degraded afterwards.
         victim.child?.send(SIGSTOP)
-        try expect("", ": 2 of 3 members", "no answer within 2s", "\nhistory: ", at: port)
+        try expect("", ": 2 of 3 members", "no answer within 2s", "\nhistory: ", at: port, flags: ["--history"])
         try expect(
             "Unknown: no member has answered", "docs/runbooks/member-down.md", at: victim.port,
             flags: ["--command-timeout", "1s"])
@@ -107,12 +107,12 @@ struct StatusTests {
         let command = "test ! -e \(testDir("broken")) && echo %p %f"
         let server = try Server(testDir("data"), flags: ["--archive-command", command, "--archive-interval", "1s"])
         _ = try V3JSONClient(port: server.port).put("k", "1")
-        try expect("Healthy: 1 of 1 member; can lose 0\n", "Lost with all disks: nothing\n", at: server.port)
+        try expect("Healthy: 1 of 1 member; can lose 0\n", "all disks are lost: nothing.", at: server.port)
         try Data().write(to: URL(filePath: testDir("broken")))
         _ = try V3JSONClient(port: server.port).put("k", "2")
         try expect(
             "Degraded", "--archive-command of default failed", "docs/runbooks/failing-archive.md",
-            "disks: the writes of the last",
+            "are lost: the writes of the last",
             at: server.port)
     }
 

@@ -6,7 +6,7 @@ struct RetentionTests {
     private let value = String(repeating: "v", count: 50_000)
 
     private func status(of server: Server) throws -> String {
-        try Run(Program.client, ["--endpoints", "127.0.0.1:\(server.port)", "status"]).text
+        try Run(Program.client, ["--endpoints", "127.0.0.1:\(server.port)", "status", "--history"]).text
     }
 
     @Test("A deleted secret leaves the history after the retention, and the state can still be rebuilt")

@@ -22,7 +22,7 @@ struct MarkNewCommand: ParsableCommand {
         func list() throws -> RemoteListing { try RemoteListing(rclone.list(archiveRemote, CancellationToken())) }
         guard try list().isUnused else {
             throw StorageError.rejected(
-                "\(archiveRemote) is not empty. A cluster needs no mark to return from its data; to start empty, "
+                "\(archiveRemote) is not empty. A cluster needs no mark to restore its data; to start empty, "
                     + "use another path")
         }
         try rclone.add([.newArchive], scratchParent: nil)

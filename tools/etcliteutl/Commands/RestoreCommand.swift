@@ -164,7 +164,7 @@ struct RestoreCommand: ParsableCommand {
         for notice in plan.notices { Output.note(notice) }
         if !member.otherMembers.isEmpty {
             Output.note(
-                "members that are restored to different moments reject each other. "
+                "members that are restored to different points in time reject each other. "
                     + "Restore the other members with: \(preview.flagsForOtherMembers)")
         }
         guard let builder else {

@@ -33,7 +33,7 @@ struct VerifyCommand: ParsableCommand {
     var timeline: String?
 
     @Option(
-        help: Moment.help("Verify an archive only from the last base snapshot before this moment on"),
+        help: Moment.help("Verify an archive only from the last base snapshot before this point in time on"),
         transform: Moment.option)
     var since: Moment?
 

@@ -65,7 +65,7 @@ struct KeySource: ParsableArguments {
 
 /// The state that `replay` or `restore` builds.
 struct TargetOptions: ParsableArguments {
-    @Option(help: Moment.help("The moment whose state to build"), transform: Moment.option)
+    @Option(help: Moment.help("The point in time whose state to build"), transform: Moment.option)
     var to: Moment?
 
     @OptionGroup var revisions: RevisionOptions

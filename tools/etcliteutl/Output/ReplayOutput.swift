@@ -94,7 +94,7 @@ struct RestorePreview {
             ("clients will see", "the keys as of \(target.label)"),
             ("revision", bumped(target.revision, revision)), ("v2 index", bumped(target.keysIndex, keysIndex)),
             ("discarded", discarded), ("v3 watchers", v3Watchers), ("v2 watchers", v2Watchers),
-            ("leases", "those of that moment return, and expire unless renewed; those granted later are gone"),
+            ("leases", "those of that point in time return, and expire unless renewed; those granted later are gone"),
         ]
     }
 

@@ -55,7 +55,7 @@ struct KeyQueries {
         let present = try scope.view.state(of: scope.name, in: scope.space, at: scope.index)
         let removal = present == nil ? try scope.lastChange(of: scope.name, upTo: scope.index) : nil
         guard let state = present ?? removal?.before else {
-            return ["facts": "The key does not exist at this moment."]
+            return ["facts": "The key does not exist at this point in time."]
         }
         let display = ValueDisplay(state.value, modRevision: state.modified, options: scope.options)
         let warning = removal.map {
@@ -84,7 +84,7 @@ struct KeyQueries {
         }
         if report.other.keys > 0 { groups.append(row(["label": "(other)"], report.other)) }
         let total =
-            "Keys at this moment: \(report.total.keys). With their values they take \(GoFormat.size(report.total.bytes))."
+            "Keys at this point in time: \(report.total.keys). With their values they take \(GoFormat.size(report.total.bytes))."
         return ["groups": groups, "total": total]
     }
 }

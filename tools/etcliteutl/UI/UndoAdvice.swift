@@ -68,7 +68,7 @@ struct UndoAdvice {
         else { return nil }
         var words = ["kube", "revert"] + name + ["--since", "\(scope.index)"]
         if entry != nil || needsSource || end < scope.view.lastIndex { words += ["--until", "\(end)"] }
-        let subject = entry == nil ? "that people changed after this moment" : "of this change"
+        let subject = entry == nil ? "that people changed after this point in time" : "of this change"
         return ("To put back the fields \(subject) (it shows a preview and asks first):", command(words))
     }
 
@@ -120,14 +120,17 @@ struct UndoAdvice {
     private func revert(isDeletedOnly: Bool) -> Advice {
         // A running member has changes that a backup or an archive lacks, so their last moment is in the past, too.
         if scope.view.kind == .directory, scope.index == scope.view.lastIndex {
-            return ("Go back on the timeline to get the command that reverts the selection to that moment.", nil)
+            return ("Go back on the timeline to get the command that reverts the selection to that point in time.", nil)
         }
+        // A revert of the whole store would also remove every key that was created since.
+        let isDeletedOnly = isDeletedOnly || scope.isPrefix && scope.name.isEmpty
         var words = revertWords(scope.name)
         if !scope.isPrefix { words.append("--exact") }
         if isDeletedOnly { words.append("--deleted-only") }
         let purpose =
             isDeletedOnly
-            ? "To bring back the keys of this moment that are absent now" : "To revert the selection to this moment"
+            ? "To bring back the keys of this point in time that are absent now"
+            : "To revert the selection to this point in time"
         return (purpose + " (it shows a preview and asks first):", command(words))
     }
 

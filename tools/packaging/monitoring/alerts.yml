@@ -188,7 +188,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: After a loss of all disks, the cluster would not return by itself with its latest state. Run etclitectl status.
+          summary: After a loss of all disks, the cluster would not restore its latest state by itself. Run etclitectl status.
           runbook_url: '{{ $externalLabels.runbook_base }}docs/runbooks/cluster-waits-for-its-archive.md'
       - alert: EtcliteClockOffset
         expr: abs(etclite_clock_offset_seconds) > 1

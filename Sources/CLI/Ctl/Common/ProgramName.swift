@@ -15,6 +15,27 @@ struct ProgramName: Sendable, CustomStringConvertible {
 
     var versionInHelp: String { HelpText.version + (isOfEtcd ? "" : " (etclite \(BuildVersion.etclite))") }
 
+    /// The first line of the help; nil under etcd's name, where it is etcd's.
+    var clientSummary: String? {
+        isOfEtcd ? nil : "The client of etclite: the commands of etcdctl, and more for health, history and undo."
+    }
+
+    /// The section that follows that line, with an empty line before it.
+    var usefulCommands: String {
+        if isOfEtcd { return "" }
+        return """
+
+            MOST USEFUL:
+            \t\(self) status                          Is the cluster healthy?
+            \t\(self) put KEY VALUE                   Write a key
+            \t\(self) get PREFIX --prefix             Read keys
+            \t\(self) history PREFIX --prefix         Who changed them, and when?
+            \t\(self) revert PREFIX --to '10m ago'    Undo those changes, after a preview
+            \t\(self) snapshot save FILE              Back up the cluster
+
+            """
+    }
+
     /// The alternatives to a command that users often guess, after a line break; empty for other words.
     func hint(forUnknown command: String) -> String {
         guard !isOfEtcd else { return "" }

@@ -16,7 +16,7 @@ enum ObjectCommands {
     private static let spellingHint = "check the name and --namespace, and give a custom kind as PLURAL.GROUP"
 
     static let get = Command(
-        name: "get", usage: "Prints an object as it was at a moment", argumentsUsage: "[options] <kind> <name>",
+        name: "get", usage: "Prints an object as it was at a point in time", argumentsUsage: "[options] <kind> <name>",
         description: """
             Prints YAML, or with -w json JSON, that kubectl can apply. kubectl's -o works too.
 
@@ -57,7 +57,7 @@ enum ObjectCommands {
         guard let state else {
             throw CommandError(
                 v3:
-                    "\(name) does not exist at that moment. `etclitectl kube history` shows when it did, for --at; or \(spellingHint)"
+                    "\(name) does not exist at that point in time. `etclitectl kube history` shows when it did, for --at; or \(spellingHint)"
             )
         }
         guard let object = KubernetesObject(state.value, modRevision: state.modified, options: options(flags)) else {

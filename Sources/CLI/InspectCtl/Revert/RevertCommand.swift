@@ -24,16 +24,18 @@ final class RevertCommand {
             """,
         examples: ["/config/ --to '10m ago' --dry-run", "/config/colour --exact --to @567"],
         flags: [
-            Flag("to", kind: .string(), usage: "the moment to go back to (required, unless --source is a backup)"),
+            Flag(
+                "to", kind: .string(), usage: "the point in time to go back to (required, unless --source is a backup)"),
             Flag(
                 "until", kind: .string(),
-                usage: "undo only the changes up to this moment (default: the moment of the preview)"),
+                usage: "undo only the changes up to this point in time (default: the time of the preview)"),
             Flag("deleted-only", kind: .bool, usage: "only bring back keys that are absent now"),
             Flag(
                 "force", kind: .bool,
                 usage: "also overwrite keys that changed after --until, and change the keys of locks"),
             Flag(
-                "force-until", kind: .string(), usage: "like --force, but keep the keys that changed after this moment"),
+                "force-until", kind: .string(),
+                usage: "like --force, but keep the keys that changed after this point in time"),
             Flag(
                 "restore-expired", kind: .bool,
                 usage: "restore keys whose lease or TTL has ended, without a lease or TTL"),

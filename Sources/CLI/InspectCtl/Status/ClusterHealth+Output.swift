@@ -41,20 +41,27 @@ extension ClusterHealth {
         return "everything since your last backup, because no archive was seen"
     }
 
-    /// Whether the cluster would then return by itself with its latest state; nil if that is not known.
-    private var selfReturn: (isExpected: Bool?, text: String) {
+    /// Whether empty members would then restore the latest state by themselves; nil if that is not known.
+    private var automaticRestore: (isExpected: Bool?, text: String) {
         let enabled = readings.filter(\.isReturnEnabled)
         if let obstacle = enabled.compactMap(\.returnObstacle).first { return (false, "no, it would " + obstacle) }
         // The members decide, with the code of a start. One that no --initial-cluster names needs no flag.
         let isChecked = !enabled.isEmpty && enabled.allSatisfy(\.hasCheckedFlags)
         guard isChecked || enabled.count == readings.count else {
-            return (false, "no; that needs an --initial-restore that names --archive-remote on every member")
+            return (false, enabled.isEmpty ? "not configured" : "no, because not every member has --initial-restore")
         }
         guard enabled.contains(where: { $0.returnOutlook != nil }) else { return (nil, "not known") }
         guard isChecked else {
             return (nil, "not known, because a member that is down or runs 1.2 cannot tell its flags")
         }
         return (true, "yes, as far as the last listing of the archive shows")
+    }
+
+    private var backupLine: String {
+        if archives.isEmpty, unseen.isEmpty, !readings.isEmpty {
+            return "Continuous backup: not configured (see docs/bucket.md)"
+        }
+        return "Data at risk if all disks are lost: \(loss). Automatic restore: \(automaticRestore.text)."
     }
 
     var text: String {
@@ -74,7 +81,7 @@ extension ClusterHealth {
         if readings.isEmpty, hasStartingMember {
             sections.append(["If the member waits for a remote archive, see " + Problem.Alert.returnBlocked.runbook])
         }
-        sections.append(["Lost with all disks: " + loss, "Returns by itself: " + selfReturn.text])
+        sections.append([backupLine])
         return sections.filter { !$0.isEmpty }.map { $0.joined(separator: "\n") }.joined(separator: "\n\n")
     }
 
@@ -92,7 +99,7 @@ extension ClusterHealth {
             "verdict": verdict.rawValue, "summary": headline, "canLose": spareVoters, "members": members,
             "problems": problems, "unseen": unseen, "loss": loss,
             "lossSeconds": bestArchive?.lossSeconds.rounded(.up).whole,
-            "returnsByItself": selfReturn.isExpected,
+            "returnsByItself": automaticRestore.isExpected,
         ]
     }
 }

@@ -3,18 +3,19 @@ import GoCompat
 import OperatorText
 import Presentation
 
-/// `etclitectl status`. See "Status" in docs/operations.md.
+/// `etclitectl status`. See "Status" in docs/monitoring.md.
 enum StatusCommand {
     static let command = Command(
         name: "status", usage: "Says whether the cluster is healthy, and what a loss of all disks would cost",
         argumentsUsage: "[options]",
         description: """
-            Prints a verdict, the members, each problem with its runbook, and how far back the history reaches.
+            Prints a verdict, the members, each problem with its runbook, and the state of the continuous backup.
             One endpoint is enough. It answers within --command-timeout, also without a quorum, and says what it could not see.
             """,
         examples: ["--check", "--consistency s -w json"],
         flags: [
             Flag("check", kind: .bool, usage: "exit with 1 unless the verdict is Healthy"),
+            Flag("history", kind: .bool, usage: "also show how far back the history of each member reaches"),
             Flag("v2", kind: .bool, usage: "authenticate as a user of the v2 API"), InspectCommands.v3Flag,
             InspectCommands.consistency, InspectCommands.progressFlag,
         ], usesKubeadm: true, action: .v3(run))
@@ -51,7 +52,8 @@ enum StatusCommand {
         if isJSON {
             invocation.console.line((history?.json ?? [:]).adding(["health": health.json]).line)
         } else {
-            invocation.console.line(health.text + (history.map { "\n\n" + $0.text } ?? ""))
+            invocation.console.line(health.text)
+            if let history, invocation.flags.bool("history") { invocation.console.line("\n" + history.text) }
         }
         for warning in history?.warnings ?? [] {
             invocation.console.errorLine("Warning: " + SafeText.printable(warning))

@@ -1,5 +1,21 @@
 /// The output of `--help`: the usage on standard error, the flags on standard output.
 enum HelpText {
+    private static let columns = 100
+
+    /// Precedes the flags.
+    private static let introduction = """
+        etclite is a replicated key-value store that speaks etcd's v2 and v3 APIs, and keeps its data in
+        SQLite. It takes etcd's flags, also as ETCD_ variables or in a YAML file.
+
+        Most useful:
+          etclite --data-dir DIR           Run a single member, for clients on localhost:2379.
+          etclite --config-file FILE       Run a member of a cluster; see docs/production.md.
+          etclitectl status                Is the cluster healthy?
+          etcliteutl status DIR            What does a data directory hold?
+
+
+        """
+
     static let usage = """
         Usage:
 
@@ -25,14 +41,23 @@ enum HelpText {
         """
 
     static var flags: String {
-        var text = ""
-        for group in OptionTable.groups {
-            text += (text.isEmpty ? "" : "\n") + group.title + ":\n"
-            for option in group.options where isListed(option) {
-                text += "  --\(option.name) '\(option.defaultValue)'\n    \(option.help)\(supportNote(option))\n"
-            }
+        let groups = OptionTable.groups.map { group in
+            group.title + ":\n"
+                + group.options.filter(isListed).map {
+                    "  --\($0.name) '\($0.defaultValue)'\n" + wrapped($0.help + supportNote($0))
+                }.joined()
         }
-        return text
+        return introduction + groups.joined(separator: "\n")
+    }
+
+    /// Indents a description, and breaks it into lines. None begins with a flag, which would look like a new entry.
+    private static func wrapped(_ description: String) -> String {
+        var lines = ["   "]
+        for word in description.split(separator: " ") {
+            if lines[lines.count - 1].count + 1 + word.count > columns, !word.hasPrefix("-") { lines.append("   ") }
+            lines[lines.count - 1] += " " + word
+        }
+        return lines.joined(separator: "\n") + "\n"
     }
 
     static func isListed(_ option: Option) -> Bool { option.support != .retired }

@@ -4,6 +4,7 @@ import HTTPTransport
 import Logging
 import Members
 import NIOCore
+import OperatorText
 import Recovery
 import Repair
 import ReplicaCore
@@ -198,6 +199,11 @@ final class RunningMember: @unchecked Sendable {
 
     /// Called on the event loop.
     private func handlePublished() {
+        // The other lines are etcd's, which name a member only by its ID.
+        let names = (replica?.members ?? []).filter { !$0.name.isEmpty }.map {
+            "\(MemberIdentity.text($0.id)) is \(SafeText.escaped($0.name.utf8))"
+        }
+        if !names.isEmpty { Logger(label: "etcdserver").info("member \(names.joined(separator: ", "))") }
         replica?.warnIfAlone(configuration)
         if configuration.joinsAutomatically {
             replica?.warnOfMembers(missingFrom: listed)

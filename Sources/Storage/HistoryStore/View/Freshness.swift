@@ -117,7 +117,7 @@ package struct Freshness: Sendable {
         if let first = unconfirmedTail?.first, index >= first {
             notices.append(
                 "the changes from index \(first) on are unconfirmed: the recorder has not finished checking that etcd was not "
-                    + "restored before them. If it was, name an earlier moment")
+                    + "restored before them. If it was, name an earlier point in time")
         }
         if omitsCommittedEntries(after: index) {
             notices.append(

@@ -247,7 +247,7 @@ async function drawTree() {
   if (document.activeElement !== $("search")) $("search").value = new URLSearchParams(`s=${view.search ?? ""}`).get("s");
   if (view.prefix) expanded.add(view.prefix);
   const rows = await treeRows("", 1);
-  if (!rows.length) rows.push(treeRow({ label: view.search ? "No key matches." : "No keys at this moment." }, 1));
+  if (!rows.length) rows.push(treeRow({ label: view.search ? "No key matches." : "No keys at this point in time." }, 1));
   const hadFocus = $("tree").contains(document.activeElement);
   $("tree").replaceChildren(treeRow({ id: "", label: "All keys", isPrefix: true }, 1), ...rows);
   const current = markTree();
@@ -408,11 +408,11 @@ const panels = {
     return [value.warning && element("p", "warning", value.warning), note(value.facts), text].filter(Boolean);
   },
   history: () => changeList("history",
-    view.key != null ? "The changes of this key, newest first. A blue edge marks those after this moment." : "Changes up to this moment, newest first.",
+    view.key != null ? "The changes of this key, newest first. A blue edge marks those after this point in time." : "Changes up to this point in time, newest first.",
     "No change on this part of the timeline."),
-  since: () => changeList("since", "Differences between this moment and the end of the timeline.", "Nothing differs since this moment."),
+  since: () => changeList("since", "Differences between this point in time and the end of the timeline.", "Nothing differs since this point in time."),
   deleted: () => changeList("deleted",
-    "Keys that are absent at the end of the timeline. A blue edge marks those deleted after this moment.", "No deleted key."),
+    "Keys that are absent at the end of the timeline. A blue edge marks those deleted after this point in time.", "No deleted key."),
   async space() {
     const { groups, total } = await get("space", selection());
     const cells = (tag, ...contents) => element("tr", "", ...contents.map((content) => element(tag, "", content)));

@@ -12,7 +12,7 @@ struct HelpText: Sendable {
         let help = ("help, h", "Shows a list of commands or help for one command")
         return """
             NAME:
-               \(program) - A simple command line client for etcd.
+               \(program) - \(program.clientSummary ?? "A simple command line client for etcd.")
 
             USAGE:
                \(program) [global options] command [command options] [arguments...]

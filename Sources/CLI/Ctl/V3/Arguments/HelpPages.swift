@@ -6,7 +6,8 @@ extension V3 {
         static let version = EtcdRelease.standard.rawValue
 
         let program: ProgramName
-        var summary = "A simple command line client for etcd3."
+        /// Nil for the client, whose page begins with its most useful commands.
+        var summary: String?
         var globalFlags = Options.flags
         /// Follows the program's page.
         var footer = ""
@@ -23,8 +24,8 @@ extension V3 {
             }
             return """
                 NAME:
-                \t\(program) - \(summary)
-
+                \t\(program) - \(summary ?? program.clientSummary ?? "A simple command line client for etcd3.")
+                \(summary == nil ? program.usefulCommands : "")
                 USAGE:
                 \t\(program) [flags]
 

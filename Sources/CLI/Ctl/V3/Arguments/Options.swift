@@ -2,6 +2,7 @@ import EtcdClient
 import GRPCTransport
 import GoCompat
 import HTTPTransport
+import Synchronization
 import TLS
 
 extension V3 {
@@ -187,13 +188,26 @@ extension V3 {
             let listed = values.list("endpoints").flatMap { $0.split(separator: ",") }.map {
                 String(decoding: InputLine.trimmed(Array($0.utf8)), as: UTF8.self)
             }
-            if texts.isEmpty { texts = listed.isEmpty ? [Options.defaultEndpoint] + moreDefaults : listed }
-            return try client(texts, tls: options.tls, token: options.token)
+            let guesses = texts.isEmpty && listed.isEmpty ? moreDefaults : []
+            if texts.isEmpty { texts = listed.isEmpty ? [Options.defaultEndpoint] + guesses : listed }
+            return try client(texts, tls: options.tls, token: options.token, toleratedFailures: guesses.count)
         }
 
-        func client(_ addresses: [String], tls: Encryption, token: String? = nil) throws -> Client {
+        /// - Parameter toleratedFailures: So many endpoints may be unreachable before any of them is reported.
+        func client(_ addresses: [String], tls: Encryption, token: String? = nil, toleratedFailures: Int = 0) throws
+            -> Client
+        {
             var settings = options.clientSettings
-            settings.report = console.errorLine
+            let held = Mutex<[String]>([])
+            settings.report = { [console] failure in
+                let due = held.withLock { held in
+                    held.append(failure)
+                    guard held.count > toleratedFailures else { return [String]() }
+                    defer { held = [] }
+                    return held
+                }
+                for line in due { console.errorLine(line) }
+            }
             return try Client(
                 endpoints: addresses.map { try Self.endpoint($0, scheme: tls.scheme) },
                 http: context.http.with(tls.load()),
