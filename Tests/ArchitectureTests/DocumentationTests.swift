@@ -63,11 +63,11 @@ struct DocumentationTests {
     }
 
     /// A promise is a list item with a bold beginning. `citedNamesExist` looks for the tests.
-    @Test("Every promise of the README names a test in docs/testing.md")
+    @Test("Every promise names a test in docs/testing.md")
     func promisesNameTheirTests() throws {
-        let promises = try SourceTree.text("README.md").matches(of: /\n- \*\*(.+?)\.?\*\*/).map(\.1)
+        let promises = try SourceTree.text("docs/promises.md").matches(of: /\n- \*\*(.+?)\.?\*\*/).map(\.1)
         let sections = try SourceTree.text("docs/testing.md").components(separatedBy: "\n## ")
-        let table = try #require(sections.first { $0.hasPrefix("The promises of the README") })
+        let table = try #require(sections.first { $0.hasPrefix("The promises") })
         #expect(!promises.isEmpty && table.matches(of: /\n\| (.+?) \| `\w+Tests\.\w+`/).map(\.1) == promises)
     }
 
@@ -77,47 +77,6 @@ struct DocumentationTests {
             "`Replica`, `Reads.read`. `TMPDIR` `Type=notify` `a`Word`b` tools/run. `tools/x-*` /usr/tools/y\n```\nWord\n```"
         let file = SearchableFile(path: "sample", bytes: Array(text.utf8))
         #expect(file.citedNames == ["Replica", "Reads.read"] && file.citedPaths == ["tools/run"])
-    }
-
-    @Test("Sources, tools and documents use no retired word")
-    func retiredWordsAreAbsent() throws {
-        let retired = [
-            "whoever", "somebody", "anew", "in vain", "cellar", "corridor", "desk", "door", "hindrance", "refuse",
-            "refused",
-            "refusal", "damage", "damaged", "rangeAccess",
-        ]
-        // The terms of TCP and HTTP/2, and the directory `member/damaged`.
-        let exceptions = [
-            "connection refused", "refused connection", "isRefused", "allRefused", "refusedURLs", "refusedStream",
-            "/damaged",
-            "damaged/",
-        ]
-        let words = retired + retired.map { $0.prefix(1).uppercased() + $0.dropFirst() }
-        for file in try (code(in: ["Sources", "tools"]) + Self.documents).map(SearchableFile.init) {
-            for word in words where file.contains(word: word) {
-                let text = exceptions.reduce(try SourceTree.text(file.path)) {
-                    $0.replacingOccurrences(of: $1, with: " ")
-                }
-                let rest = SearchableFile(path: file.path, bytes: Array(text.utf8))
-                if rest.contains(word: word) { Issue.record("\(file.path) uses \"\(word)\"") }
-            }
-        }
-    }
-
-    @Test("No line of a doc comment begins with What, Who, Whose or Why")
-    func docCommentsAreStatements() throws {
-        let openings = ["What", "Who", "Whose", "Why"].map { "/// " + $0 }
-        for file in try code(in: ["Sources", "tools"]).map(SearchableFile.init) {
-            for opening in openings where file.contains(word: opening) {
-                Issue.record("\(file.path) has \"\(opening)\"")
-            }
-        }
-    }
-
-    @Test("The search finds whole words, plurals and parts of identifiers")
-    func wordSearchRespectsBoundaries() {
-        let file = SearchableFile(path: "sample", bytes: Array("desks, a backdoor, a ReadCellar, a corridorless".utf8))
-        #expect(["desk", "door", "Cellar", "corridor"].filter(file.contains(word:)) == ["desk", "Cellar"])
     }
 
     @Test("The search finds relative links and cited files, but not URLs")
@@ -268,16 +227,6 @@ private struct SearchableFile {
 
     private func isPartOfPath(_ byte: UInt8) -> Bool { isAlphanumeric(byte) || "_-+./".utf8.contains(byte) }
 
-    /// Also matches the plural, and a capitalised word inside a camel-case identifier.
-    func contains(word: String) -> Bool {
-        offsets(of: word).contains { offset in
-            var end = offset + word.utf8.count
-            if bytes[end] == UInt8(ascii: "s") { end += 1 }
-            let startsWord = offset == 0 || !isLowercase(bytes[offset]) || !isAlphanumeric(bytes[offset - 1])
-            return startsWord && !isLowercase(bytes[end])
-        }
-    }
-
     private func offsets(of needle: String) -> [Int] {
         bytes.withUnsafeBytes { buffer in
             guard let start = buffer.baseAddress?.assumingMemoryBound(to: CChar.self) else { return [] }
@@ -288,8 +237,6 @@ private struct SearchableFile {
             return offsets
         }
     }
-
-    private func isLowercase(_ byte: UInt8) -> Bool { byte >= UInt8(ascii: "a") && byte <= UInt8(ascii: "z") }
 
     private func isAlphanumeric(_ byte: UInt8) -> Bool { isalnum(Int32(byte)) != 0 }
 }

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The start of each page's shell. `run` replaces the addresses, and moves the paths below var and mnt into a temporary directory.
+# The start of each page's shell. `run` replaces the addresses, and moves the paths below var, mnt and etc into a temporary directory.
 set -euo pipefail
 mkdir -p /var/lib /var/tmp /var/log /mnt/archive
 export ETCDCTL_ENDPOINTS=http://127.0.0.1:2379 ETCDCTL_COMMAND_TIMEOUT=60s ETCDCTL_DIAL_TIMEOUT=60s

@@ -3,15 +3,23 @@
 
 data-dir: /var/lib/etclite
 
-# Example for one member of a three-member cluster with mutual TLS; each member has its own name and addresses:
+# One member of the cluster in docs/production.md, below /usr/share/doc/etclite. The first six lines differ between the hosts.
 #name: node-1
 #listen-peer-urls: https://192.168.0.10:2380
 #initial-advertise-peer-urls: https://192.168.0.10:2380
-#listen-client-urls: https://192.168.0.10:2379,https://127.0.0.1:2379
+#listen-client-urls: https://192.168.0.10:2379
 #advertise-client-urls: https://192.168.0.10:2379
+#listen-metrics-urls: http://192.168.0.10:2381
+
 #initial-cluster: node-1=https://192.168.0.10:2380,node-2=https://192.168.0.11:2380,node-3=https://192.168.0.12:2380
-#initial-cluster-state: new
-#initial-cluster-token: etcd-cluster-1
+#initial-cluster-token: prod
+#auto-join: true
+#initial-root-password-file: /etc/etclite/root-password
+#auto-compaction-retention: 1h
+
+#archive-remote: s3:backups/prod
+#initial-restore: s3:backups/prod
+
 #client-transport-security:
 #  cert-file: /etc/etclite/server.pem
 #  key-file: /etc/etclite/server-key.pem
@@ -25,7 +33,7 @@ data-dir: /var/lib/etclite
 
 # Every change is kept this long, deleted secrets included; 0 turns the history off.
 #history-retention: 24h
-# For point-in-time recovery. The directory must also be in ReadWritePaths= of the service.
+# An archive in a directory instead of a bucket. The directory must also be in ReadWritePaths= of the service.
 #archive-dir: /mnt/archive
 
 # debug, info, warn or error; applied on reload.

@@ -44,30 +44,15 @@ struct PackageTests {
         #expect(libraries.contains("libsqlite3") && !libraries.contains("FoundationICU"), "\(libraries)")
     }
 
-    @Test("The top-level keys of the example configuration are valid, including those that are commented out")
-    func exampleConfigurationHasOnlyKnownKeys() throws {
-        let testDir = try TestDirectory()
-        let text = String(decoding: try Files.read(Self.root + "/tools/packaging/etclite.yml"), as: UTF8.self)
-        let all = text.split(separator: "\n").map { line in
-            line.firstMatch(of: /^#([a-z-]+: .*)$/).map { String($0.1) } ?? String(line)
-        }
-        let url = "http://127.0.0.1:\(try Ports.free())"
-        let lines =
-            all.filter { !$0.contains("192.168.") } + [
-                "listen-peer-urls: http://127.0.0.1:\(try Ports.free())",
-                "initial-cluster: node-1=http://localhost:2380",
-                "listen-client-urls: \(url)", "advertise-client-urls: \(url)",
-            ]
-        try Files.write(
-            Array(lines.joined(separator: "\n").replacing("/var/lib/etclite", with: testDir("data")).utf8),
-            to: testDir("all.yml")
-        )
-        let server = try Child(Program.server, ["--config-file", testDir("all.yml")], output: testDir("log"))
+    /// `Tests/Guides` runs the configuration of that page.
+    @Test func exampleConfigurationIsThatOfTheProductionGuide() throws {
+        func text(_ path: String) throws -> String { String(decoding: try Files.read(Self.root + path), as: UTF8.self) }
+        let guide = try #require(text("/docs/production.md").firstMatch(of: /```yaml\n([^`]*)```/)).1
+        let example = try text("/tools/packaging/etclite.yml").split(separator: "\n")
+            .filter { $0.firstMatch(of: /^# [A-Za-z]/) == nil }.map { $0.trimmingPrefix("#") }
+        let optional = ["history-retention: 24h", "archive-dir: /mnt/archive", "log-level: info", "log-format: text"]
         #expect(
-            eventually(within: Server.startSeconds) { server.text.contains("ready to serve client requests") },
-            "\(server.text)")
-        #expect(!server.text.contains("unknown key") && server.text.contains("name = node-1"), "\(server.text)")
-        server.kill()
+            example.map(String.init).sorted() == (guide.split(separator: "\n").map(String.init) + optional).sorted())
     }
 
     /// The unit of the first node, as given in a published etcd tutorial.

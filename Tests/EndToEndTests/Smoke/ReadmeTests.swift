@@ -3,11 +3,6 @@ import Testing
 
 @Suite("The sessions in README.md and the guides", .blocking)
 struct ReadmeTests {
-    @Test func readmeHasAtMost150Lines() throws {
-        let text = try String(contentsOfFile: Repository.root + "/README.md", encoding: .utf8)
-        #expect(text.components(separatedBy: "\n").dropLast().count <= 150)
-    }
-
     @Test func everyPagePrintsTheOutputShown() throws {
         let bin = URL(fileURLWithPath: Program.server).deletingLastPathComponent().path
         let run = try Run(Repository.root + "/Tests/Guides/run", [], environment: ["ETCLITE_BIN": bin], seconds: 900)

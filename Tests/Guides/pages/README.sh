@@ -1,20 +1,24 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC1091,SC2154 # `run` writes the blocks, and common.sh sets `member`.
 start_member --data-dir default.etcd
-# The page restarts the member without flags, and the default ports may be in use.
-restart_on_same_ports() {
-    export ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:2379 ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:2379
-    export ETCD_LISTEN_PEER_URLS=http://127.0.0.1:2380
-}
-# Otherwise the shell would report the kill in the output of some command.
-forget_member() { disown -a; }
-is_stopped() { prints 'not running' etcliteutl status default.etcd; }
+# Otherwise the shell would report the kill.
+disown -a
+trap 'kill_jobs; kill -KILL "$member" 2>/dev/null || true' EXIT
 
-before() {
-    case $1 in
-    sqlite3*) await_flush default.etcd ;;
-    *'kill -9'*) forget_member ;;
-    etcliteutl*) await is_stopped ;;
-    'etclite '*) restart_on_same_ports ;;
-    etclitectl*) await prints etcdserver curl http://127.0.0.1:2379/version ;;
-    esac
+# The page's pause may be too short on a machine that runs other tests.
+sqlite3() {
+    if [[ $* == *v3_keys ]]; then await_flush default.etcd; fi
+    command sqlite3 "$@"
 }
+
+. blocks/sh-2 >session
+prints '/config/colour\|blue.*delete +/config/colour.*1 restored' cat session
+await prints 'not running' etcliteutl status default.etcd
+. blocks/sh-3 >recovery
+prints 'put /config/size large' cat recovery
+for copy in restored replayed compacted; do prints large etcliteutl get $copy.etcd /config/size; done
+
+# The page restarts the member without flags, and the default ports may be in use.
+export ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:2379 ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:2379
+export ETCD_LISTEN_PEER_URLS=http://127.0.0.1:2380
+
+before() { if [[ $1 == etclitectl* ]]; then await prints etcdserver curl http://127.0.0.1:2379/version; fi; }

@@ -460,7 +460,7 @@ def chosen_moment_returns_under_any_user_id(release):
     release.follow(BUCKET, 3)
     report = release.shell("RCLONE_CONFIG=rclone.conf etcliteutl verify --archive-remote vault:$NAMESPACE/etclite --json")
     release.variables |= {"WHEN": index, "TIMELINE": json.loads(report)["timelines"][0]["timeline"]}
-    release.follow("Return to an earlier moment")
+    release.follow("Return to an earlier point in time")
     assert release.shell("kubectl exec etclite-0 -- etclitectl get colour --print-value-only") == "blue"
 
 
