@@ -54,7 +54,7 @@ struct ArchiveRestoreTests {
             try index(.revision(Int64(state.keysIndex)), .v2)
                 == log.states.firstIndex { $0.keysIndex == state.keysIndex })
         #expect(failure { try index(.index(61)) }.contains("ends before that point in time"))
-        #expect(failure { try index(.time(ModelLog.time(-5))) }.contains("did not exist"))
+        #expect(failure { try index(.time(ModelLog.time(-5))) }.contains("the cluster is younger"))
     }
 
     @Test func membersRestoredFromDifferentFilesJoinOneCluster() throws {

@@ -115,6 +115,7 @@ import Testing
         #expect(removed.decide(Self.answers(leader, nil)) == .replaceSuccessor)
         #expect(removed.decide(Self.answers(follower, nil)) == .wait)
         #expect(removed.decide(Self.answers(nil, nil), ifSilent: .wait) == .wait)
+        #expect(removed.decide(Self.answers(foreignLeader, foreignLeader), ifSilent: .wait) == .stayOut)
         #expect(removed.decide(Self.answers(follower, Self.member(.established, leads: true))) == .stayOut)
         #expect(removed.decide(Self.answers(foreignLeader, nil)) == .stayOut)
         leader.unreachable = [RunningCluster.Member(id: 1, peerURLs: ["http://a:2380"])]

@@ -61,7 +61,7 @@ extension UnclearTime {
         let problem =
             switch reason {
             case .ambiguous: "that time is ambiguous, because the cluster's clock was set"
-            case .beforeFirstEntry: "the cluster is younger than that: the time is before its first recorded entry"
+            case .beforeFirstEntry: "that time is before the first recorded entry, so the cluster is younger than that"
             case .pastEnd: "that time is long after the last entry of this source, which may lack later changes"
             case .clocksDiffer: "that time is ambiguous, because this host's clock differs from the cluster's"
             }

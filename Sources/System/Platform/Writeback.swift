@@ -22,9 +22,11 @@ package struct Writeback {
         bytesSinceLastStep = 0
         // Only a call that waits takes a pending write error, so the probe cannot lose one.
         if hasSyncFileRange == nil { hasSyncFileRange = Self.syncFileRange?(descriptor, 0, 0, Self.write) == 0 }
-        if hasSyncFileRange == true { return Self.syncFileRange?(descriptor, 0, 0, Self.waitBefore | Self.write) == 0 }
+        if hasSyncFileRange == true {
+            return Self.syncFileRange?(descriptor, 0, 0, Self.waitBefore | Self.write) == 0 || errno == EINTR
+        }
         // A pipe cannot be synced.
-        return fdatasync(descriptor) == 0 || errno == EINVAL
+        return fdatasync(descriptor) == 0 || errno == EINTR || errno == EINVAL
     }
 
     // int sync_file_range(int fd, off64_t offset, off64_t nbytes, unsigned flags) (man 2 sync_file_range). Swift does

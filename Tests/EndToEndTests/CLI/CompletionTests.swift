@@ -106,11 +106,13 @@ struct CompletionTests {
                 let one = try Run(testDir(link), arguments)
                 let other = try Run(program, arguments)
                 #expect(one.termination == other.termination)
-                // The client's help shows the name that it was invoked with, and only under its own name its release.
+                // The client's help shows the name that it was invoked with, and only under its own name its release and
+                // an introduction of its own.
+                func common(_ text: String) -> String {
+                    text.replacing(/(?s)NAME:\n.*?USAGE:/, with: "").replacing("etcdctl", with: "etclitectl")
+                }
                 let expected = other.text.replacing(/etclite version: .*\n| \(etclite \d.*\)/, with: "")
-                #expect(
-                    one.text.replacing("etcdctl", with: "etclitectl")
-                        == expected.replacing("etcdctl", with: "etclitectl"))
+                #expect(common(one.text) == common(expected))
             }
         }
         let port = try Ports.free()

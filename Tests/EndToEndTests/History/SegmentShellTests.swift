@@ -22,11 +22,12 @@ struct SegmentShellTests {
         let section = try #require(guide.components(separatedBy: "## Reading the history with SQL").last)
         let script = try #require(
             section.components(separatedBy: "```sh\n").dropFirst().first?.components(separatedBy: "```").first)
-        let run = try Run("sh", ["-ec", script.replacingOccurrences(of: "/var/lib/etclite", with: server.directory)])
-        #expect(
-            run.succeeded && run.text.contains("one") && run.text.contains("two") && run.text.contains("127.0.0.1"),
-            "\(run.text)"
-        )
+        for (api, value) in [("v2", "one"), ("v3", "two")] {
+            let commands = script.replacing("/var/lib/etclite", with: "\(server.directory) --\(api)")
+                .replacing("etcliteutl", with: Program.offlineTool).replacing("changes.db", with: testDir(api + ".db"))
+            let run = try Run("sh", ["-ec", commands])
+            #expect(run.succeeded && run.text.contains("|\(value)||127.0.0.1"), "\(run.text)")
+        }
     }
 
     @Test("A shell that keeps a read transaction on the open segment causes no gap and delays no archiving")

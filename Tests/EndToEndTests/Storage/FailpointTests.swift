@@ -47,7 +47,7 @@ struct FailpointTests {
     /// Tests/Models/auto_join.py and root_password.py cover these.
     private static let joinFailpoints = [
         "auto-join.removed", "auto-join.admitted", "auto-join.caught-up", "auto-join.restored", "auto-join.confirmed",
-        "auto-join.setting-aside", "auto-join.root-changed",
+        "auto-join.setting-aside", "auto-join.created", "auto-join.root-changed",
     ]
     private static let backupFailpoints = ["backup.copied", "backup.before-rename"]
     private static let restoreFailpoints = ["restore.copied", "restore.before-rename"]

@@ -27,7 +27,7 @@ struct RemovedMember: Sendable {
     /// - Parameter previous: The decision so far. A member that has shown a successor may only be restarting.
     func decide(_ answers: [InitialMembers.Answer], ifSilent previous: Decision = .stayOut) -> Decision {
         let fellows = answers.compactMap(\.status).filter { $0.cluster == cluster }
-        if fellows.isEmpty { return previous }
+        if fellows.isEmpty, answers.contains(where: { $0.status == nil }) { return previous }
         // A member that has not applied the removal yet still lists this one.
         let listsSuccessor = { (status: JoinStatus) in
             (status.unreachable ?? []).contains {

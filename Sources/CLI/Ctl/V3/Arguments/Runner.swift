@@ -15,10 +15,9 @@ extension V3 {
         func run(_ words: [String]) async throws {
             let located = Self.operands(of: words, extra: context.extraCommands)
             guard let first = located.first else {
-                // Without a command, the list of commands is wanted in any case. An error follows it.
-                context.console.out(mainPage)
-                _ = try parse(words, help.globalFlags + [HelpPages.help(for: help.program.description)], path: nil)
-                return
+                let flags = help.globalFlags + [HelpPages.help(for: help.program.description)]
+                _ = try parse(words, flags, page: mainPage, path: nil)
+                return context.console.out(mainPage)
             }
             guard first.word != "help" else { return try printHelp(located.dropFirst().map(\.word)) }
             guard let command = Self.command(first.word, in: commands) else { throw unknownCommandError(first.word) }
@@ -45,10 +44,11 @@ extension V3 {
                     let text = "unknown command \"\(next.word)\"; see '\(help.program) \(path) --help'"
                     throw CommandError(usage: text)
                 }
-                _ = try parse(words, command.flags + help.globalFlags + [Flag.help], path: path)
+                _ = try parse(words, command.flags + help.globalFlags + [Flag.help], page: page, path: path)
                 return context.console.out(page)
             }
-            var parsed = try parse(words, command.flags + inherited + help.globalFlags + [Flag.help], path: path)
+            var parsed = try parse(
+                words, command.flags + inherited + help.globalFlags + [Flag.help], page: page, path: path)
             for flag in Options.flags where !help.globalFlags.contains(where: { $0.names == flag.names }) {
                 parsed.flags.setDefault(of: flag)
             }
@@ -89,13 +89,20 @@ extension V3 {
             }
         }
 
-        /// Parses the flags. Unlike in etcdctl, no help page follows an error, because it would push that off the screen.
-        private func parse(_ words: [String], _ flags: [Flag], path: String?) throws(CommandError) -> ParsedWords {
+        /// Parses the flags. etcdctl prints an error before and after the help page, which pushes the first off the screen.
+        /// Under our own name, a command only says how to get that page.
+        private func parse(_ words: [String], _ flags: [Flag], page: String, path: String?) throws(CommandError)
+            -> ParsedWords
+        {
             do throws(FlagError) {
                 return try LongFlagParser(flags: flags).parse(words)
             } catch {
-                let command = help.program.description + (path.map { " " + $0 } ?? "")
-                throw CommandError(lines: "Error: \(error.text)\nRun '\(command) --help' for usage.")
+                if let path, !help.program.isOfEtcd {
+                    throw CommandError(lines: "Error: \(error.text)\nRun '\(help.program) \(path) --help' for usage.")
+                }
+                context.console.errorLine("Error: \(error.text)")
+                context.console.out(page)
+                throw CommandError(lines: "\nError: \(error.text)")
             }
         }
 
