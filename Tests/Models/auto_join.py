@@ -238,6 +238,8 @@ def volumes_that_know_no_present_member_return_despite_a_lost_quorum():
     cluster.retired.add(cluster.voters(first)[first.name])
     third.kill()
     mounts[0]()
+    # For an election timeout, a leader does not know that it has lost its quorum.
+    assert until(lambda: b"etcd_server_has_leader 0" in second.request("GET", "/metrics")[1], 120, 0.1)
     first.start()
     # It asks once a second.
     assert not until(lambda: not first.is_running() or former_members(first), 4), first.log()[-2000:]
@@ -310,6 +312,24 @@ def leftover_of_a_cluster_with_the_same_ids_removes_no_member():
     assert not until(lambda: not first.is_running() or "removed" in first.log_since_start(), 5), first.log()[-2000:]
     third.start()
     first.wait_until_serving()
+
+
+def no_empty_cluster_is_bootstrapped_beside_data_that_was_set_aside():
+    cluster = Cluster("aside", 3)
+    cluster.start()
+    cluster.expect_complete()
+    first = cluster.members[0]
+    for member in cluster.members:
+        member.kill()
+    os.renames(first.dir + "/member", first.dir + "/former-members/1/member")
+    for member in cluster.members[1:]:
+        shutil.rmtree(member.dir)
+    cluster.start()
+    expect_waiting(first, "has the data of an earlier one")
+    assert not any(os.path.exists(member.dir + "/member/log.db") for member in cluster.members)
+    shutil.rmtree(first.dir + "/former-members")
+    cluster.keys = []
+    cluster.expect_complete()
 
 
 def learner_that_a_lagging_follower_does_not_know_keeps_running():
@@ -543,6 +563,7 @@ SCENARIOS = (
     volumes_that_know_no_present_member_return_despite_a_lost_quorum,
     volume_with_an_empty_log_returns_unless_the_operator_has_removed_its_successor,
     leftover_of_a_cluster_with_the_same_ids_removes_no_member,
+    no_empty_cluster_is_bootstrapped_beside_data_that_was_set_aside,
     learner_that_a_lagging_follower_does_not_know_keeps_running,
     exchanged_addresses_count_as_silence,
     newcomer_enters_no_other_cluster,

@@ -2,7 +2,8 @@ import Glibc
 
 /// Removes an unfinished file, and the directory that holds only that file, if a signal ends the command.
 package enum InterruptCleanup {
-    /// Set before the handlers are installed, and read only by them.
+    // `nonisolated(unsafe)`: a signal handler cannot take a lock. Both are set once, before the handlers are installed,
+    // and are never freed.
     nonisolated(unsafe) private static var file: UnsafeMutablePointer<CChar>?
     nonisolated(unsafe) private static var directory: UnsafeMutablePointer<CChar>?
 

@@ -224,6 +224,13 @@ final class ServerStartup {
                     log.report("the leader at \(leader) has not admitted it: \(error)")
                 }
             case .bootstrap:
+                if flags.initialData == .none, let former = formerMemberWithData {
+                    log.report(
+                        "all members are empty, but \(former) has the data of an earlier one, which an empty cluster would lack; "
+                            + "attach the members' volumes again, or recover from that directory (see "
+                            + "docs/runbooks/lost-quorum.md). To start empty, move it out of the data directory")
+                    break
+                }
                 switch remote?.nextStep() ?? .bootstrap {
                 case .bootstrap: return joining.makeNewCluster()
                 case .wait(let reason): log.report(reason)
@@ -233,6 +240,14 @@ final class ServerStartup {
             }
             try client.wait { try await Task.sleep(for: WaitLog.pause) }
         }
+    }
+
+    /// A directory that was set aside after its cluster may have admitted clients. It can be the last copy of their writes.
+    private var formerMemberWithData: String? {
+        FileOperations.names(in: directory.formerMembers).map {
+            DataDirectory(path: directory.formerMembers + "/" + $0)
+        }
+        .first { FileOperations.exists($0.member) && BootstrapStage(of: $0) != .provisional }?.path
     }
 
     private func restoreFile() throws(StartupError) {
