@@ -186,7 +186,7 @@ def operator_ends_a_founding_by_force_but_not_by_dropping_the_flag():
     founder.stop()
     founder.command.remove("--auto-join")
     founder.start()
-    assert founder.process.wait(120) == 1 and "is still being founded" in founder.log()
+    assert founder.process.wait(120) == 1 and "is still being bootstrapped" in founder.log()
     founder.command += ["--auto-join", "--force-new-cluster"]
     founder.start()
     founder.wait_until_serving()
@@ -327,7 +327,14 @@ def no_empty_cluster_is_bootstrapped_beside_data_that_was_set_aside():
     cluster.start()
     expect_waiting(first, "has the data of an earlier one")
     assert not any(os.path.exists(member.dir + "/member/log.db") for member in cluster.members)
-    shutil.rmtree(first.dir + "/former-members")
+    # The same holds for the data of a member that does not bootstrap.
+    last = cluster.members[-1]
+    last.kill()
+    os.rename(first.dir + "/former-members", last.dir + "/former-members")
+    last.start()
+    expect_waiting(first, f"former-members of {last.name} has the data of an earlier one")
+    assert not any(os.path.exists(member.dir + "/member/log.db") for member in cluster.members)
+    shutil.rmtree(last.dir + "/former-members")
     cluster.keys = []
     cluster.expect_complete()
 

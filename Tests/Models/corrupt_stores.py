@@ -322,6 +322,14 @@ def expect_compact_to_reject_a_corrupt_value_that_the_log_replaces():
     assert status == 1 and "state_hash" in output, output
 
 
+def expect_counters_that_would_overflow_to_be_rejected():
+    """The log is ahead, so applying it increments them."""
+    for update in ["UPDATE newest SET version = ?", "UPDATE revisions SET depth = ?"]:
+        file = edited(stores()["6/tree.db"], lambda database: database.execute(update, [2**63 - 1]))
+        found = outcomes(harness.BIN, ["restore", "backup", "compact"], (None, file, stores()["7/log.db"]), (None, b""))
+        assert found["backup"][0] == found["compact"][0] == 1, found
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--reference", help="the directory with the programs of 1.2.0")
@@ -335,6 +343,7 @@ def main():
     if not options.reference and (options.record or max(options.cases, options.sample) > SAMPLE):
         parser.error("that needs --reference")
     expect_compact_to_reject_a_corrupt_value_that_the_log_replaces()
+    expect_counters_that_would_overflow_to_be_rejected()
     recorded = [] if options.reference else VERDICTS.read_text().splitlines()[1:]
     with concurrent.futures.ProcessPoolExecutor(os.cpu_count() if options.reference else 1) as pool:
         results = list(pool.map(functools.partial(try_case, options=options, recorded=recorded), range(options.cases), chunksize=5))

@@ -146,10 +146,11 @@ extension MVCCStore {
         let reportsPrevious = request.wantsPrevious && changes.wantsRanges && !changes.allowance.isExceeded
         let needsValue = reportsPrevious || request.keepsValue || changes.wantsPrevious
         let old = try table.state(of: request.key, at: nil, withValue: needsValue)
+        // Only a corrupt version can overflow, and the table reports that when it stores the result.
         let state = KeyValue(
             key: request.key, value: request.keepsValue ? old?.value ?? [] : request.value,
             created: old?.created ?? changes.revision,
-            modified: changes.revision, version: (old?.version ?? 0) + 1,
+            modified: changes.revision, version: (old?.version ?? 0) &+ 1,
             lease: request.keepsLease ? old?.lease ?? 0 : request.lease)
         try table.put(state, over: old)
         changes.addEvent(state, previous: old)

@@ -45,7 +45,7 @@ networkPolicy:
 
 archive:
   # A remote of rclone, such as s3:backups. The archive is NAMESPACE/RELEASE below it, and a cluster that has lost all its volumes
-  # returns from there. Before the first install, mark the archive as new: see "An archive in a bucket" in docs/helm.md.
+  # is restored from there. Before the first install, mark the archive as new: see "An archive in a bucket" in docs/helm.md.
   remote: ""
   # A Secret with rclone.conf, and any files that it names. It is mounted at /etc/etclite/rclone.
   existingSecret: ""

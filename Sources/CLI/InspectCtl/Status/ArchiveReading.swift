@@ -76,7 +76,7 @@ extension MemberReading {
         case "invalid_flags": "wait, because a member's flags do not allow it; its log says which"
         case "cluster_state_existing": "wait, because its first member has --initial-cluster-state existing"
         case "listed_member_missing": "wait for a member that --initial-cluster names, and the cluster does not have"
-        case "flags_differ": "wait, because the members' flags differ; their logs say which"
+        case "flags_differ": "wait, because the members' flags differ; search all their logs for 'automatic restore'"
         case let reason?: "wait (\(reason))"
         }
     }

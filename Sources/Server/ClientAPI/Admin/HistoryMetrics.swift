@@ -28,7 +28,9 @@ package struct HistoryMetrics {
             help: "Whether --initial-restore names the remote archive (1) or not (0).")
         page.writeMetric(
             "etclite_archive_return_checked", .gauge, status.flagsOutlook == nil ? "0" : "1",
-            help: "Whether this member has compared the flags of all members that a return needs (1) or not (0).")
+            help:
+                "Whether this member has compared the flags of all members that an automatic restore needs (1) or not (0)."
+        )
         let reason =
             switch status.flagsOutlook {
             case nil, .clear: status.remote?.outlook?.rawValue

@@ -42,7 +42,7 @@ struct AutoBootstrap: Sendable {
     ) throws -> String? {
         let cluster = try replica.loop.submit { replica.status.clusterID }.wait()
         var stage = BootstrapStage(of: directory)
-        var log = WaitLog("the cluster is being founded, and admits no client yet")
+        var log = WaitLog("the cluster is being bootstrapped, and admits no client yet")
         var givingUpSince: ContinuousClock.Instant?
         while stage != .established {
             let answers = try client.wait { await listed.askOthers(using: client) }

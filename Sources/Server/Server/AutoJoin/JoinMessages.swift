@@ -37,6 +37,8 @@ struct JoinStatus: Codable, Equatable, Sendable {
     var remote: String?
     /// Of an empty member, unless it runs 1.1: whether it has `--initial-root-password-file`.
     var hasRootPassword: Bool?
+    /// Of an empty member, from 1.3 on: whether it has set data aside that clients may have written.
+    var hasFormerData: Bool?
     /// Of a member with data, from 1.3 on: the flags with which it would start if it were empty.
     var ifEmpty: JoinFlags?
     /// From 1.3 on: set if the sender has a leader, and has applied the removal of the member that `memberField` names.

@@ -24,6 +24,8 @@ struct JoiningMember: Sendable {
     let listeningTime: Duration
     var hasRootPassword = false
     let calls = PeerCalls()
+    /// A directory in `former-members` whose cluster may have admitted clients. It can be the last copy of their writes.
+    let formerData = NIOLockedValueBox<String?>(nil)
     private let attempt = NIOLockedValueBox<UInt64?>(nil)
     /// The time from which calls for this member reach it; in the future while they do not.
     private let listeningSince = NIOLockedValueBox(ContinuousClock.now + JoiningMember.maxAddressDelay)
@@ -37,7 +39,8 @@ struct JoiningMember: Sendable {
     var status: JoinStatus {
         JoinStatus(
             sender: listed.own, initialCluster: listed.items, attempt: attempt.withLockedValue { $0 },
-            restores: !restorePath.isEmpty, remote: remote, hasRootPassword: hasRootPassword)
+            restores: !restorePath.isEmpty, remote: remote, hasRootPassword: hasRootPassword,
+            hasFormerData: formerData.withLockedValue { $0 != nil })
     }
 
     /// The handler of the peer port until the replica exists.
@@ -119,6 +122,13 @@ struct JoiningMember: Sendable {
             return .wait(
                 reason: "\(other.name) has --initial-root-password-file, but this member bootstraps the cluster; "
                     + "set that flag here")
+        }
+        let holder = answers.first { $0.status?.hasFormerData == true }.map { "former-members of \($0.name)" }
+        if restorePath.isEmpty, let former = formerData.withLockedValue({ $0 }) ?? holder {
+            return .wait(
+                reason: "all members are empty, but \(former) has the data of an earlier one, which an empty cluster "
+                    + "would lack; attach the members' volumes again, or recover from that directory (see "
+                    + "docs/runbooks/lost-quorum.md). To start empty, move it out of the data directory")
         }
         return .bootstrap
     }

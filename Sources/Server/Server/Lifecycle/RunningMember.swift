@@ -75,7 +75,7 @@ final class RunningMember: @unchecked Sendable {
         guard stage == .established || configuration.joinsAutomatically && listed.peerURLs[configuration.name] != nil
         else {
             throw StartupError.fatal(
-                "the cluster of \(directory.path) is still being founded. Start with --auto-join and an --initial-cluster that "
+                "the cluster of \(directory.path) is still being bootstrapped. Start with --auto-join and an --initial-cluster that "
                     + "names all members, or with --force-new-cluster to make it a cluster of this member alone")
         }
         return stage

@@ -197,6 +197,7 @@ final class ServerStartup {
         // The password is needed only once all members have arrived, which may be hours later.
         _ = try RootPassword.text(configuration)
         let remote = data == .remoteArchive ? AutomaticRestore(configuration, in: directory) : nil
+        findFormerData(for: joining)
         try peerPort.enter { .joining(joining) }
         let cluster = try waitForCluster(as: joining, remote)
         Failpoint.hit("auto-join.admitted")
@@ -224,13 +225,6 @@ final class ServerStartup {
                     log.report("the leader at \(leader) has not admitted it: \(error)")
                 }
             case .bootstrap:
-                if flags.initialData == .none, let former = formerMemberWithData {
-                    log.report(
-                        "all members are empty, but \(former) has the data of an earlier one, which an empty cluster would lack; "
-                            + "attach the members' volumes again, or recover from that directory (see "
-                            + "docs/runbooks/lost-quorum.md). To start empty, move it out of the data directory")
-                    break
-                }
                 switch remote?.nextStep() ?? .bootstrap {
                 case .bootstrap: return joining.makeNewCluster()
                 case .wait(let reason): log.report(reason)
@@ -239,15 +233,16 @@ final class ServerStartup {
                 }
             }
             try client.wait { try await Task.sleep(for: WaitLog.pause) }
+            // The operator may have moved it away.
+            findFormerData(for: joining)
         }
     }
 
-    /// A directory that was set aside after its cluster may have admitted clients. It can be the last copy of their writes.
-    private var formerMemberWithData: String? {
-        FileOperations.names(in: directory.formerMembers).map {
-            DataDirectory(path: directory.formerMembers + "/" + $0)
-        }
-        .first { FileOperations.exists($0.member) && BootstrapStage(of: $0) != .provisional }?.path
+    private func findFormerData(for joining: JoiningMember) {
+        let former = FileOperations.names(in: directory.formerMembers)
+            .map { DataDirectory(path: directory.formerMembers + "/" + $0) }
+            .first { FileOperations.exists($0.member) && BootstrapStage(of: $0) != .provisional }
+        joining.formerData.withLockedValue { $0 = former?.path }
     }
 
     private func restoreFile() throws(StartupError) {

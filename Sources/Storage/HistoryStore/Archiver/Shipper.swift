@@ -452,7 +452,7 @@ final class Shipper {
         delivery.substitutes = substitutes
         delivery.peerFiles = peers.files(of: item.timeline).compactMap(\.last)
         delivery.lastIndex = max(logEndAtStart, contents.state.index, item.end)
-        // Nothing can have been pruned from a timeline that is being founded.
+        // Nothing can have been pruned from a timeline that is being bootstrapped.
         if !isFounding { delivery.reach = progress.timeline == item.timeline ? 0 : contents.endOfWindow(with: item) }
         delivery.forgottenUpTo = item.isErased(by: forgetting) ? forgetting?.upTo : nil
         delivery.mayPostpone = mayWait(with: item, at: time)

@@ -2,7 +2,7 @@ import SQLite
 import V2Store
 
 /// Applying an entry increments revisions and versions, so a stored one must be far from overflowing.
-private let maxCounter = Int64.max / 4 * 3
+let maxCounter = Int64.max / 4 * 3
 
 extension StateReader {
     /// Describes the first inconsistency among the MVCC tables; nil if there is none. The state hash covers the latest

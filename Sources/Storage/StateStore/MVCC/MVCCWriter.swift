@@ -141,6 +141,7 @@ final class MVCCWriter {
 
     /// Continues the chain of the change's key in `bufferPointers`. Returns the number of the key's previous change.
     private func link(_ change: MVCCChange, restartsJumps: Bool) throws(StorageError) -> Int64 {
+        guard (0...maxCounter).contains(change.version) else { throw outOfRange("version", in: "newest") }
         var previous = change.previous
         // The key is created; if it existed earlier, its chain continues from its deletion. An imported key
         // (`StateImport`) may start at any version.
@@ -200,6 +201,7 @@ final class MVCCWriter {
     /// the new one spans both (Myers, An applicative random-access stack, 1983). The chain ends where it was compacted.
     private func pointers(after previous: Int64) throws(StorageError) -> (depth: Int64, jump: Int64) {
         guard previous != 0, let before = try pointers(of: previous) else { return (1, 0) }
+        guard before.depth < maxCounter else { throw outOfRange("depth", in: "revisions") }
         let depth = before.depth + 1
         if MVCCWriter.jumpDepth(depth) == before.depth { return (depth, previous) }
         return (depth, before.jump == 0 ? 0 : try pointers(of: before.jump)?.jump ?? 0)
@@ -212,6 +214,10 @@ final class MVCCWriter {
         try selectPointers.bind(1, change)
         defer { selectPointers.reset() }
         return try selectPointers.step() ? (selectPointers.integer(0), selectPointers.integer(1)) : nil
+    }
+
+    private func outOfRange(_ column: String, in table: String) -> StorageError {
+        .corrupted(file: connection.path, location: "table \(table)", reason: "the \(column) of a key is out of range")
     }
 
     /// The depth that a change at `depth` jumps to. Written as a sum of numbers 2ⁿ-1, largest first, the depth's last

@@ -54,7 +54,7 @@ labels: {{ include "etclite.memberLabels" . }}
 {{ (.Values.serviceAccount).name | default (and (include "etclite.createsAccount" .) (include "etclite.name" .)) }}
 {{- end }}
 
-{{/* The archive's place in the bucket. A cluster returns from there, so it must never change. */}}
+{{/* The archive's place in the bucket. A cluster is restored from there, so it must never change. */}}
 {{- define "etclite.remote" -}}
 {{- $base := .Values.archive.remote -}}
 {{ $base }}{{ if not (regexMatch "[:/]$" $base) }}/{{ end }}{{ .Release.Namespace }}/{{ .Release.Name }}
