@@ -201,6 +201,47 @@ def lost_volume():
         expect_keys(member, load.acknowledged)
 
 
+def remote_archive():
+    (WORK / "bucket").mkdir()
+    os.environ |= {"RCLONE_CONFIG_VAULT_TYPE": "crypt", "RCLONE_CONFIG_VAULT_REMOTE": str(WORK / "bucket"),
+                   "RCLONE_CONFIG_VAULT_PASSWORD": run("rclone", "obscure", PASSWORD).strip()}
+    remote = ["--archive-remote", "vault:prod"]
+    run(OLD / "etcliteutl", "mark-new", *remote)
+    members = start_cluster(dict.fromkeys("pqr", OLD), [*remote, "--archive-interval=2s", "--auto-join", "--initial-restore=vault:prod"])
+    keys = {}
+
+    def is_archived(tool, revision):
+        command = [tool / "etcliteutl", "restore", *remote, "--to", f"@{revision}", "--dry-run"]
+        return subprocess.run(command, capture_output=True, check=False).returncode == 0
+
+    for text, programs in (("upgrade", NEW), ("roll back", OLD), ("upgrade again", NEW)):
+        step(f"{text} under load with an encrypted remote archive, lose all volumes, and restore automatically")
+        load = Load(members)
+        for member in members:
+            member.stop()
+            load.advance()
+            member.start(programs)
+            make_leader(member, members)
+            load.advance()
+        load.stop()
+        # The load uses its keys again, so only this one tells the rounds apart.
+        last = wait("a write", lambda: members[0].put(f"/after/{text}", "value"))["header"]["revision"]
+        keys |= load.acknowledged | {f"/after/{text}": "value"}
+        wait("the archive", lambda: is_archived(programs, last))
+        for member in members:
+            member.stop(signal.SIGKILL)
+            shutil.rmtree(member.directory)
+        for member in members:
+            member.spawn(programs)
+        for member in members:
+            wait(f"{member.name} to serve", member.serves)
+            expect_keys(member, keys)
+    for member in members:
+        member.stop()
+    for programs in OLD, NEW:
+        run(programs / "etcliteutl", "verify", *remote)
+
+
 def mount_volume(name, mebibytes):
     (WORK / name).mkdir()
     run("mount", "-t", "tmpfs", "-o", f"size={mebibytes}M,mode=700", "volume", WORK / name)
@@ -208,15 +249,16 @@ def mount_volume(name, mebibytes):
 
 
 class LargeStore:
-    """Three members of the old build, whose store is too large for the default quota of the new one."""
+    """Three members of the old build, whose store is too large for the default quota. They begin with the quota of release 1.1."""
 
     VOLUME_MIB = 128
+    OLD_QUOTA = f"--quota-backend-bytes={(VOLUME_MIB << 20) * 7 // 8}"
 
     def __init__(self, prefix):
         names = [f"{prefix}-{letter}" for letter in "abc"]
         for name in names:
             mount_volume(name, self.VOLUME_MIB)
-        self.members = start_cluster(dict.fromkeys(names, OLD))
+        self.members = start_cluster(dict.fromkeys(names, OLD), [self.OLD_QUOTA])
         self.logs = f"{prefix}-*.log"
 
     def fill(self, percent):
@@ -224,11 +266,13 @@ class LargeStore:
         while int(member.status()["dbSizeInUse"]) < (self.VOLUME_MIB << 20) * percent / 100:
             wait("a write", lambda: member.put(f"fill/{time.time()}", "v" * 250_000))
 
-    def upgrade(self, member):
+    def upgrade(self, member, programs=NEW):
+        """Restarts a member with the default quota."""
         member.stop()
+        member.flags = [flag for flag in member.flags if flag != self.OLD_QUOTA]
         # Once a member has been silent for a request timeout, the lower report of the other two is their quota.
         time.sleep(9)
-        member.start(NEW)
+        member.start(programs)
         self.expect_no_alarm()
 
     def replace(self, lost):
@@ -259,23 +303,24 @@ class LargeStore:
         self.expect_no_alarm()
 
 
-def upgrade_large_store(percent):
+def upgrade_large_store(percent, *builds):
     step(f"volumes that are {percent} % full are upgraded, and two are replaced, without an alarm")
     cluster = LargeStore(f"full{percent}")
     cluster.fill(percent)
-    for member in cluster.members:
-        cluster.upgrade(member)
+    for programs, member in itertools.product(builds, cluster.members):
+        cluster.upgrade(member, programs)
     for member in cluster.members[:2]:
         cluster.replace(member)
     cluster.expect_old_quota()
 
 
 def volumes_39_percent_full():
-    upgrade_large_store(39)
+    upgrade_large_store(39, NEW)
 
 
 def volumes_60_percent_full():
-    upgrade_large_store(60)
+    # The previous release records the exemption, and this one must keep it.
+    upgrade_large_store(60, OLD, NEW)
 
 
 def store_grows_during_upgrade():
@@ -314,15 +359,14 @@ def full_store():
         wait(f"{member.name} to serve", member.alarms)
     deletion = wait("the deletion", lambda: old.call("/v3/kv/deleterange", {"key": encode("fill/"), "range_end": encode("fill0")}))
     old.call("/v3/kv/compaction", {"revision": deletion["header"]["revision"], "physical": True}, seconds=60)
-    # Without a quota of its own, 1.0.0 clears no alarm.
     run(OLD / "etclitectl", "--endpoints", old.url, "alarm", "disarm")
     for member in members:
         wait("a write", lambda: member.put("/key", "value"))
 
 
 SCENARIOS = {scenario.__name__: scenario for scenario in (
-    rolling, snapshots, unflushed_writes, legacy_rules, lost_volume, full_store, volumes_39_percent_full, volumes_60_percent_full,
-    store_grows_during_upgrade)}
+    rolling, snapshots, unflushed_writes, legacy_rules, lost_volume, remote_archive, full_store, volumes_39_percent_full,
+    volumes_60_percent_full, store_grows_during_upgrade)}
 if unknown := set(sys.argv[4:]) - set(SCENARIOS):
     sys.exit(f"no scenario is named {', '.join(sorted(unknown))}; choose from: {', '.join(SCENARIOS)}")
 for selected in sys.argv[4:] or SCENARIOS:

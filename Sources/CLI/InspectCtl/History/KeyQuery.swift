@@ -50,7 +50,11 @@ package struct KeyQuery {
         let history = try await openHistory(from: since, to: until)
         if let since, history.isInFuture(since) { errorLine("--since is in the future; check its date and time zone.") }
         let end = if let until { try await history.index(until: until) } else { history.now.index }
-        let (ranges, shortfall) = try await Self.retainedRanges(of: history, since: since, upTo: end)
+        var (ranges, shortfall) = try await Self.retainedRanges(of: history, since: since, upTo: end)
+        if since != nil, until == nil, shortfall == nil {
+            // Unlike `now`, this fails if an unreadable file hides the latest changes.
+            do { _ = try await history.index(until: .latest) } catch { shortfall = error }
+        }
         let limit = limit == 0 ? Int.max : limit
         var count = 0
         for (start, end) in ranges where start < end && count < limit {
