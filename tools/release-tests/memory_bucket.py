@@ -1,4 +1,4 @@
-"""An S3 store on loopback with one bucket, which is in memory and can hold a million objects. It checks no signature."""
+"""An S3 store with one bucket, which is in memory and can hold a million objects. It checks no signature."""
 
 import bisect
 import collections
@@ -27,9 +27,9 @@ class MemoryBucket(http.server.ThreadingHTTPServer):
 
     request_queue_size = 256
 
-    def __init__(self):
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server_port}"
+    def __init__(self, address="127.0.0.1"):
+        super().__init__((address, 0), Handler)
+        self.url = f"http://{address}:{self.server_port}"
         self.lock, self.objects, self.sorted_keys = threading.Lock(), {}, []
         self.requests, self.errors = collections.Counter(), []
         threading.Thread(target=self.serve_forever, daemon=True).start()

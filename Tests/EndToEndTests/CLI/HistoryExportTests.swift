@@ -58,6 +58,25 @@ struct HistoryExportTests {
         #expect(!missing.succeeded && Files.names(testDir("")).sorted() == before)
     }
 
+    @Test func commandFailsIfAnUnreadableFileHidesTheLatestChanges() throws {
+        _ = try server.stop()
+        let archive = testDir("archive")
+        for key in ["/first", "/second"] {
+            let restarted = try Server(data, flags: ["--archive-dir", archive])
+            _ = try V3JSONClient(port: restarted.port).put(key, "value")
+            _ = try restarted.stop()
+        }
+        let command = ["history", archive, "", "--prefix", "--v3", "--since", "@1", "--into"]
+        #expect(try Run(Program.offlineTool, command + [testDir("whole")]).succeeded)
+
+        let timeline = try archive + "/" + #require(Files.names(archive).first)
+        let last = try #require(Files.names(timeline).filter { $0.hasPrefix("log-") }.max())
+        try Data("torn".utf8).write(to: URL(filePath: timeline + "/" + last))
+        let partial = try Run(Program.offlineTool, command + [testDir("partial")])
+        #expect(!partial.succeeded && partial.text.contains("The last readable state"))
+        #expect(try query(testDir("partial"), "select key from history").contains("/first"))
+    }
+
     @Test func interruptedCommandLeavesNothing() throws {
         let out = testDir("out")
         try FileManager.default.createDirectory(atPath: out, withIntermediateDirectories: true)

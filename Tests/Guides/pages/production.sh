@@ -1,5 +1,9 @@
 # shellcheck shell=bash disable=SC1091 # `run` writes the blocks.
 for program in openssl rclone; do command -v $program || skip $program; done
+if command -v promtool; then
+    cp "$REPOSITORY/tools/packaging/monitoring/alerts.yml" blocks
+    promtool check config blocks/yaml-2
+fi
 . blocks/sh-1
 export RCLONE_CONFIG_S3_TYPE=alias RCLONE_CONFIG_S3_REMOTE=/mnt/archive
 
