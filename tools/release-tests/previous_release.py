@@ -211,8 +211,8 @@ def remote_archive():
     keys = {}
 
     def is_archived(tool, revision):
-        command = [tool / "etcliteutl", "restore", *remote, "--to", f"@{revision}", "--dry-run"]
-        return subprocess.run(command, capture_output=True, check=False).returncode == 0
+        plan = subprocess.run([tool / "etcliteutl", "restore", *remote, "--dry-run", "--json"], capture_output=True, check=False)
+        return plan.returncode == 0 and json.loads(plan.stdout)["archiveEnd"]["revision"] >= int(revision)
 
     for text, programs in (("upgrade", NEW), ("roll back", OLD), ("upgrade again", NEW)):
         step(f"{text} under load with an encrypted remote archive, lose all volumes, and restore automatically")
