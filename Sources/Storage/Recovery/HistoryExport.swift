@@ -27,6 +27,10 @@ package final class HistoryExport {
 
     package init(_ path: String) throws(StorageError) {
         staged = try StagedFile(for: path)
+        // SQLite would apply the journal of an earlier file with this name to the new one.
+        if let journal = [path + "-wal", path + "-journal"].first(where: FileOperations.exists) {
+            throw .rejected("\(journal) is left from an earlier database; remove it, or choose another name")
+        }
         // SQLite keeps the permissions of a file that exists.
         try staged.create()
         try staged.endAppending()

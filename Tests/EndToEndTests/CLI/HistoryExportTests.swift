@@ -51,7 +51,9 @@ struct HistoryExportTests {
 
     @Test func fileIsNotReplacedAndAFailureLeavesNone() throws {
         try Data("mine".utf8).write(to: URL(filePath: testDir("taken")))
+        try Data("stale".utf8).write(to: URL(filePath: testDir("removed-wal")))
         let before = Files.names(testDir("")).sorted()
+        #expect(try export(to: testDir("removed")).text.contains("left from an earlier database"))
         #expect(try export(to: testDir("taken")).text.contains("already exists"))
         #expect(try Files.read(testDir("taken")) == Array("mine".utf8))
         let missing = try Run(Program.offlineTool, ["history", testDir("none"), "k", "--into", testDir("new")])

@@ -184,4 +184,25 @@ struct BackupAccidentTests {
         try live(in: "file-with-archive", ["--initial-restore", testDir("backup.db")] + archiving)
         try live(in: "timeline", ["--initial-restore", timeline])
     }
+
+    @Test func initialRestoreOfAFileStartsAboveTheRemoteArchiveOrFails() throws {
+        let backup = testDir("backup.db")
+        try Server(testDir("first")).stop()
+        try #require(try Program.etcliteutl("backup", testDir("first"), backup).succeeded)
+        // Release 1.2.0 gave a restored cluster such revisions, which are far ahead of the clock.
+        let long: Int64 = 1_800_000_000_000_000
+        let ahead = ["restore", backup, "--data-dir", testDir("ahead"), "--bump-revision", "\(long)"]
+        try #require(try Run(Program.offlineTool, ahead).succeeded)
+        let remote = "--archive-remote=:local:" + testDir("bucket")
+        let earlier = try Server(testDir("ahead"), flags: [remote, "--archive-interval=1s"])
+        let seen = try #require(try V3JSONClient(port: earlier.port).put("/key", "earlier"))
+        try earlier.client().awaitArchived("remote")
+        try earlier.stop()
+
+        let restoring = ["--auto-join", "--initial-restore", backup]
+        let blind = try Server(spawning: testDir("later"), flags: restoring + ["--archive-remote=unknown:bucket"])
+        #expect(blind.child.wait(seconds: 120) == .exit(1))
+        let later = try Server(testDir("later"), flags: restoring + [remote])
+        #expect(try #require(try V3JSONClient(port: later.port).put("/key", "later")) > seen)
+    }
 }

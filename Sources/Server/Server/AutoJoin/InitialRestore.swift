@@ -31,16 +31,12 @@ enum InitialRestore {
         let log = Logger(label: "auto-join")
         log.notice("restoring \(source)")
         let builder = try makeBuilder(in: directory)
-        // An archive that cannot be listed must not pass for one without timelines.
-        if let archive = configuration.history.archiveDirectory, FileOperations.isDirectory(archive) {
-            _ = try FileOperations.list(archive)
-        }
         let files = ArchiveSource(scratchPrefix: builder.scratch + "/files")
-        let archived = configuration.history.archiveDirectory.flatMap { Archive($0, source: files) }.map {
+        let archived = try ownArchives(configuration.history, files: files, scratch: builder.scratch).map {
             TimelineEnds(of: $0)
         }
-        let member = firstMember(configuration, minRevision: archived?.safeRevision ?? 0)
-        var notices = archived?.notices ?? []
+        let member = firstMember(configuration, minRevision: archived.map(\.safeRevision).max() ?? 0)
+        var notices = archived.flatMap(\.notices)
         if FileOperations.isDirectory(source) {
             if let timelines = Archive(source)?.directories, timelines.count > 1 {
                 throw .rejected(
@@ -54,6 +50,31 @@ enum InitialRestore {
         }
         for notice in Set(notices).sorted() { log.warning("\(notice)") }
         try install(in: directory)
+    }
+
+    /// The archives that this member will write to, and in which earlier clusters may have left their revisions.
+    ///
+    /// - Throws: If one cannot be listed, because it must not pass for one without timelines.
+    private static func ownArchives(_ settings: HistorySettings, files: ArchiveSource, scratch: String)
+        throws(StorageError) -> [Archive]
+    {
+        var archives = [Archive?]()
+        if let directory = settings.archiveDirectory, FileOperations.isDirectory(directory) {
+            _ = try FileOperations.list(directory)
+            archives.append(Archive(directory, source: files))
+        }
+        if let remote = settings.archiveRemote {
+            let source = ArchiveSource(
+                Rclone(remote), scratchPrefix: scratch + "/remote",
+                cancellation: CancellationToken(when: { Signals.isShutdownPending }))
+            do throws(StorageError) { _ = try source.list(remote) } catch {
+                throw .failed(
+                    "the new revisions must be above those in the archive, but \(error). If that archive is lost, "
+                        + "start once without --archive-remote, and restart the clients of the earlier cluster")
+            }
+            archives.append(Archive(remote, source: source))
+        }
+        return archives.compactMap { $0 }
     }
 
     /// The place of the restored member until it is installed.

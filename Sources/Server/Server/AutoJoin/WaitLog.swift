@@ -3,7 +3,7 @@ import Logging
 /// The pace of a loop that asks the listed members, and the log of why it waits.
 struct WaitLog {
     private let subject: String
-    private var reported = ""
+    private var reported = Set<String>()
     private var round = 0
 
     static let pause = Duration.milliseconds(250)
@@ -12,12 +12,10 @@ struct WaitLog {
     /// - Parameter subject: The start of each line, before the reason.
     init(_ subject: String) { self.subject = subject }
 
-    /// Ends a round. Logs the reason if it is new, and otherwise every 15 s or so.
+    /// Ends a round. Logs each reason once in 15 s or so, also if it alternates with another, as network errors do.
     mutating func report(_ reason: String) {
-        if reason != reported || round % Self.roundsBetweenReports == 0 {
-            Logger(label: "auto-join").notice("\(subject): \(reason)")
-        }
-        reported = reason
+        if round % Self.roundsBetweenReports == 0 { reported.removeAll() }
+        if reported.insert(reason).inserted { Logger(label: "auto-join").notice("\(subject): \(reason)") }
         round += 1
     }
 }
