@@ -636,12 +636,15 @@ def full_store_returns_on_a_volume_of_the_same_size(archive):
     subprocess.run(["umount", "--lazy", member.dir], check=True)
 
 
-def expect_choice_between(archive, cluster, earlier, keys):
-    """The cluster has started empty, beside the timeline `earlier` with these keys."""
-    assert "has 2 timelines" in archive.tool("restore", "--dry-run", status=1)
+def expect_conflict(cluster):
     for member in cluster.members:
         cluster.expect_outlook("no_latest_timeline", member)
     assert "timeline" in status(cluster.founder).split("Problem:", 1)[1]
+
+
+def expect_choice_between(archive, cluster, earlier, keys):
+    """The cluster has started empty, beside the timeline `earlier` with these keys."""
+    assert "has 2 timelines" in archive.tool("restore", "--dry-run", status=1)
     cluster.lose()
     archive.tool("prune", "--retention=1s")
     assert "has 2 timelines" in archive.tool("restore", "--dry-run", status=1)
@@ -650,8 +653,7 @@ def expect_choice_between(archive, cluster, earlier, keys):
 
 @runs_with(Remote, Directory)
 def member_that_starts_empty_by_accident_hides_and_prunes_no_earlier_data(archive):
-    prunes = isinstance(archive, Directory)
-    cluster = Cluster(archive, 1, "--history-retention=2s", *["--archive-retention=2s"] * prunes, returns=False).found()
+    cluster = Cluster(archive, 1, "--history-retention=2s", returns=False).found()
     cluster.write()
     (earlier,) = archive.timelines()
     keys, cluster.keys, cluster.revision = cluster.keys, {}, 0
@@ -660,7 +662,15 @@ def member_that_starts_empty_by_accident_hides_and_prunes_no_earlier_data(archiv
     cluster.write_until(lambda: archive.timelines() != {earlier})
     (later,) = archive.timelines() - {earlier}
     first = archive.files(timeline=later)[0]
-    cluster.write_until(lambda: not first.exists() if prunes else len(archive.bases(later)) > 2)
+    cluster.write_until(lambda: len(archive.bases(later)) > 2)
+    expect_conflict(cluster)
+    if isinstance(archive, Directory):
+        # A directory shows the conflict only until the first segment is pruned, so pruning begins after that check.
+        cluster.stop()
+        cluster.founder.command.append("--archive-retention=2s")
+        cluster.start()
+        cluster.expect_keys()
+        cluster.write_until(lambda: not first.exists())
     expect_choice_between(archive, cluster, earlier, keys)
 
 
@@ -677,6 +687,7 @@ def cluster_that_starts_empty_hides_no_data_when_a_joiner_uploads_first(archive)
     assert "has 2 timelines" in archive.tool("restore", "--dry-run", status=1)
     archive.repair()
     cluster.wait_for_upload()
+    expect_conflict(cluster)
     expect_choice_between(archive, cluster, earlier, keys)
 
 
