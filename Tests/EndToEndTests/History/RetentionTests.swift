@@ -114,8 +114,11 @@ struct RetentionTests {
             try Files.write([UInt8](repeating: 1, count: bytes), to: path)
             fillers.append(path)
         }
-        try fillDisk()
-        #expect(eventually { history.bytes <= 4 << 20 })
+        let hasShrunk = try eventually {
+            try fillDisk()
+            return history.bytes <= 4 << 20
+        }
+        #expect(hasShrunk)
         let hasGap = try eventually {
             try fillDisk()
             try #require(try client.put("/key", "lost").isSuccess)
