@@ -44,8 +44,10 @@ struct V3CompactionTests {
         #expect(last.succeeded, "\(last.text)")
     }
 
-    @Test("A compaction that frees much of the file keeps the freelist short, and finishes")
-    func compactionWaitsForVacuum() throws {
+    @Test(
+        "A compaction that frees much of the file keeps the freelist short and finishes, also if a backup holds it up",
+        arguments: [false, true])
+    func compactionWaitsForVacuum(isHeldUp: Bool) throws {
         let testDir = try TestDirectory()
         let sparePages = 1100
         let server = try Server(testDir("data"), environment: ["ETCLITE_TREE_SPARE_BYTES": "\(sparePages * 4096)"])
@@ -55,6 +57,10 @@ struct V3CompactionTests {
         let keys = (0..<100).map { "/k/\($0)" }
         var revision: Int64 = 0
         for _ in 1...90 { revision = try #require(try client.put(keys: keys, value)) }
+        // No vacuum runs during a download, so the compaction must pause until the client leaves.
+        var download = isHeldUp ? try Socket(connectingTo: server.port, timeoutSeconds: 60) : nil
+        try download?.send(Array("GET /etclite/backup HTTP/1.1\r\nHost: x\r\n\r\n".utf8))
+        _ = try download?.receive()
         try #require(try client.call("kv/compaction", ["revision": "\(revision)"]) != nil)
         var longest = 0
         let isSwept = eventually(within: 120) {
@@ -63,6 +69,7 @@ struct V3CompactionTests {
             let numbers = text.split { !$0.isNumber }.compactMap { Int($0) }
             guard numbers.count == 2 else { return false }
             longest = max(longest, numbers[1])
+            if longest > sparePages { download = nil }
             return numbers[0] == 100
         }
         #expect(isSwept && longest <= 2 * sparePages, "\(longest) free pages")

@@ -378,12 +378,14 @@ package final class FlushWorker: @unchecked Sendable {
         }
         let begin = host.monotonic
         defer { compactionDebt -= host.monotonic - begin }
+        let compacted = store.state.revisions.compacted
+        // A compaction that resumes after a transfer must wait for the vacuum before its first step too.
+        isCompacting = !store.isCompacted(upTo: compacted)
         do throws(StorageError) {
             if isCompacting, try store.isCompactionAheadOfVacuum(), try vacuumStep(isIdle: false) {
                 try checkpoint(force: false)
                 if try store.isCompactionAheadOfVacuum() { return }
             }
-            let compacted = store.state.revisions.compacted
             let start = host.monotonic
             let rows = store.compactedRows
             let removable = revisionPins.claimRemovable(of: compacted)
