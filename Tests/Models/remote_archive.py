@@ -418,6 +418,10 @@ def live_clone_with_the_same_ids_is_reported_by_both(archive):
     expect_two_histories(original)
     original.lose()
     (timeline,) = archive.timelines()
+    # `status` only describes the archive, but must offer no state. A script asks `verify`.
+    text = archive.tool("status")
+    assert re.search(r"restore window: +none", text) and "belongs to another history" in text, text
+    assert "belongs to another history" in archive.tool("verify", status=1)
     if original.returns:
         original.start()
         original.expect_waiting("belongs to another history")
