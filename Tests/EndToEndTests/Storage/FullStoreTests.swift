@@ -145,6 +145,12 @@ struct FullStoreTests {
         #expect(try eventually { try put(through: server.port) })
         #expect(eventually { !Files.exists(marker) })
 
+        // As after a crash just after the alarm has ended, or if the other members have cleared it.
+        server.kill()
+        try Data().write(to: URL(fileURLWithPath: marker))
+        try server.restart()
+        #expect(eventually { !Files.exists(marker) })
+
         let client = V3JSONClient(port: server.port)
         let id = try #require(try client.call("maintenance/status", [:])?["leader"])
         #expect(

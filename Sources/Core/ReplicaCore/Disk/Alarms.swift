@@ -8,8 +8,8 @@ package final class Alarms: ReplicaComponent {
     private let changes: MemberChanges
     private var quota: Quota
     private var capacities: DiskCapacities
-    /// Whether one of `quotaAlarms` was raised at the last look.
-    private var wasRaised = false
+    /// Whether a proposal to raise the NOSPACE alarm has failed without an answer, so that it may still be applied.
+    private var isRaiseInDoubt = false
     private var hasLoggedExemption = false
 
     init(_ context: ReplicaContext, _ membership: Membership, _ changes: MemberChanges) {
@@ -93,14 +93,17 @@ package final class Alarms: ReplicaComponent {
     func updateQuotaAlarm() {
         let alarm = quotaAlarms.first
         let inUse = stateQueue.storeBytes.inUse
-        if exchange(&wasRaised, with: alarm != nil), alarm == nil { files.wasShortOfSpace = false }
+        if alarm != nil { isRaiseInDoubt = false }
+        // The member need not have seen the alarm end: it may have been down, or have applied both changes at once.
+        if alarm == nil, !quota.isChangeInFlight, !isRaiseInDoubt { files.wasShortOfSpace = false }
         if isDerived, quota.isFull(inUse: inUse) { files.wasShortOfSpace = true }
         // Any other alarm is an operator's, who wants to stop all writes.
         guard !isDerived || files.wasShortOfSpace, disk.writeRejection() == nil, raft.leader != .none else { return }
         guard let raises = quota.requiredAlarmState(inUse: inUse, isRaised: alarm != nil) else { return }
         if isDerived, raises { logEvent(.storeFillsDisks(quotaBytes: quota.maxBytes)) }
         let member = alarm.map { MemberID($0.member) } ?? context.id
-        changes.propose(.alarm(member, .noSpace, isRaised: raises)) { [weak self] _ in
+        changes.propose(.alarm(member, .noSpace, isRaised: raises)) { [weak self] result in
+            if raises, case .unavailable = result { self?.isRaiseInDoubt = true }
             self?.quota.alarmChangeCompleted()
         }
     }
