@@ -10,14 +10,26 @@ struct ShortageTests {
     private let host = FakeHost()
     private let replica: Replica
 
-    /// Member 1 follows member 2, and its store is far below the derived quota.
+    /// Member 1 follows member 2, and has restarted after a shortage, with enough space.
     init() {
         host.capacityBytes = 80 << 20
-        replica = host.makeReplica(voters: 2) { $0.derivesQuota = true }
+        host.wasShortOfSpace = true
+        replica = host.makeReplica(voters: 2, entries: 1) { $0.derivesQuota = true }
         replica.start {}
-        let heartbeat = Message(from: MemberID(2), to: MemberID(1), term: 1, body: .heartbeat(round: 1, commit: 0))
-        replica.peers.receive([.raft(heartbeat, payloads: [])])
+        receive(.heartbeat(round: 1, commit: 0))
         replica.alarms.updateQuota()
+    }
+
+    private func receive(_ body: Message.Body) {
+        let message = Message(from: MemberID(2), to: MemberID(1), term: 1, body: body)
+        replica.peers.receive([.raft(message, payloads: [])])
+    }
+
+    /// Lets a request timeout pass between two ticks.
+    private func waitForTimeout() {
+        tick()
+        host.monotonic = MonotonicTime(host.monotonic.nanoseconds + replica.context.requestTimeout)
+        tick()
     }
 
     private func tick() { replica.work.perform { replica.alarms.updateQuotaAlarm() } }
@@ -28,47 +40,35 @@ struct ShortageTests {
         replica.membership.update(members)
     }
 
-    /// Rejects a write, and returns the request that is to raise the alarm.
-    private func rejectWrite() -> UInt64 {
-        let request = replica.proposals.newRequest() + 1
-        #expect(!replica.alarms.mayGrow(by: 100 << 20))
-        return request
+    @Test func shortageEndsWithItsAlarm() {
+        applyAlarm(isRaised: true)
+        waitForTimeout()
+        #expect(host.wasShortOfSpace)
+        applyAlarm(isRaised: false)
+        tick()
+        #expect(!host.wasShortOfSpace)
     }
 
     @Test func shortageEndsIfItsAlarmEndedWhileTheMemberWasDown() {
-        host.wasShortOfSpace = true
         tick()
+        #expect(host.wasShortOfSpace, "the alarm may be on its way")
+        waitForTimeout()
         #expect(!host.wasShortOfSpace)
     }
 
-    @Test func shortageLastsAsLongAsItsAlarm() {
-        host.wasShortOfSpace = true
-        applyAlarm(isRaised: true)
+    @Test func shortageOutlastsAFullDiskThatHoldsUpItsAlarm() {
+        replica.receive([.writeStalled(.log, .diskFull)])
+        waitForTimeout()
+        replica.receive([.writeStalled(.log, nil)])
         tick()
         #expect(host.wasShortOfSpace)
     }
 
-    @Test func shortageEndsIfItsAlarmCameAndWentBetweenTwoTicks() {
-        let request = rejectWrite()
-        tick()
-        #expect(host.wasShortOfSpace, "the alarm is on its way")
-        let change = MembershipChange.alarm(MemberID(1), .noSpace, isRaised: true)
-        replica.work.perform { replica.proposals.complete(request, .membership(change)) }
-        tick()
-        #expect(!host.wasShortOfSpace)
-    }
-
-    @Test func shortageLastsWhileAProposalThatTimedOutMayStillRaiseTheAlarm() {
-        let raise = rejectWrite()
-        replica.work.perform { replica.proposals.fail(raise, .timedOut) }
-        tick()
+    @Test func shortageLastsWhileItsAlarmMayBeAmongTheEntriesToApply() {
+        receive(.append(previous: LogPosition(index: 1, term: 1), entries: [], commit: 1))
+        waitForTimeout()
         #expect(host.wasShortOfSpace)
-
-        applyAlarm(isRaised: true)
-        let clear = replica.proposals.newRequest() + 1
-        tick()
-        replica.work.perform { replica.proposals.fail(clear, .timedOut) }
-        applyAlarm(isRaised: false)
+        replica.raft.applied = LogPosition(index: 1, term: 1)
         tick()
         #expect(!host.wasShortOfSpace)
     }

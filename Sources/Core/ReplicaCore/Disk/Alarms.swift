@@ -8,8 +8,10 @@ package final class Alarms: ReplicaComponent {
     private let changes: MemberChanges
     private var quota: Quota
     private var capacities: DiskCapacities
-    /// Whether a proposal to raise the NOSPACE alarm has failed without an answer, so that it may still be applied.
-    private var isRaiseInDoubt = false
+    /// Whether one of `quotaAlarms` was raised at the last look.
+    private var wasRaised = false
+    /// Since when there has been neither such an alarm, nor a reason for one, nor an obstacle to learning of one.
+    private var quietSince: MonotonicTime?
     private var hasLoggedExemption = false
 
     init(_ context: ReplicaContext, _ membership: Membership, _ changes: MemberChanges) {
@@ -89,21 +91,29 @@ package final class Alarms: ReplicaComponent {
 
     private var isDerived: Bool { context.configuration.derivesQuota }
 
+    /// Whether an alarm that any member had proposed for a past shortage would have been applied here by now.
+    private var isAlarmOverdue: Bool {
+        guard let quietSince else { return false }
+        return timers.monotonic - quietSince >= context.requestTimeout && raft.applied.index >= raft.committed
+    }
+
     /// Raises or clears the NOSPACE alarm if necessary.
     func updateQuotaAlarm() {
         let alarm = quotaAlarms.first
         let inUse = stateQueue.storeBytes.inUse
-        if alarm != nil { isRaiseInDoubt = false }
-        // The member need not have seen the alarm end: it may have been down, or have applied both changes at once.
-        if alarm == nil, !quota.isChangeInFlight, !isRaiseInDoubt { files.wasShortOfSpace = false }
-        if isDerived, quota.isFull(inUse: inUse) { files.wasShortOfSpace = true }
+        let isFull = quota.isFull(inUse: inUse)
+        let canPropose = disk.writeRejection() == nil && raft.leader != .none
+        let hasEnded = exchange(&wasRaised, with: alarm != nil) && alarm == nil
+        quietSince = alarm == nil && !isFull && canPropose ? quietSince ?? timers.monotonic : nil
+        // The member may never see an alarm end: it was down then, or the shortage was over before one was raised.
+        if hasEnded || isAlarmOverdue { files.wasShortOfSpace = false }
+        if isDerived, isFull { files.wasShortOfSpace = true }
         // Any other alarm is an operator's, who wants to stop all writes.
-        guard !isDerived || files.wasShortOfSpace, disk.writeRejection() == nil, raft.leader != .none else { return }
+        guard !isDerived || files.wasShortOfSpace, canPropose else { return }
         guard let raises = quota.requiredAlarmState(inUse: inUse, isRaised: alarm != nil) else { return }
         if isDerived, raises { logEvent(.storeFillsDisks(quotaBytes: quota.maxBytes)) }
         let member = alarm.map { MemberID($0.member) } ?? context.id
-        changes.propose(.alarm(member, .noSpace, isRaised: raises)) { [weak self] result in
-            if raises, case .unavailable = result { self?.isRaiseInDoubt = true }
+        changes.propose(.alarm(member, .noSpace, isRaised: raises)) { [weak self] _ in
             self?.quota.alarmChangeCompleted()
         }
     }

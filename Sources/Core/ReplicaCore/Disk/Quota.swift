@@ -5,7 +5,7 @@ struct Quota {
     /// Whether the alarm stays until an operator disarms it, as in etcd (`--strict-alarms`).
     let isStrict: Bool
     /// Whether an alarm change has been proposed and has not completed.
-    private(set) var isChangeInFlight = false
+    private var isChangeInFlight = false
     /// Whether a write was rejected since the last call of `requiredAlarmState`. The store's size is an estimate that
     /// dips during a flush, so it is not measured again.
     private var hasRejected = false
