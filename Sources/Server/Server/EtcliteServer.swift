@@ -23,6 +23,7 @@ package enum EtcliteServer {
             // Block the signals before any thread exists, so that all threads inherit the mask and only the main thread
             // receives them.
             Signals.blockForMainThread()
+            ScratchPaths.leaveSignalsAlone()
             BackgroundPool.startSpareThread()
             ProcessRestart.restoreProcessName(environment)
             Allocator.returnLargeBlocks()

@@ -48,6 +48,7 @@ package final class DirectoryBuilder {
     deinit {
         if let descriptor {
             try? FileOperations.removeTree(partial.path)
+            ScratchPaths.release(partial.path)
             close(descriptor)
         }
         for parent in createdParents { rmdir(parent) }
@@ -89,6 +90,15 @@ package final class DirectoryBuilder {
         for entry in entries(from: "member") { try FileOperations.synchronize(partial.path + "/" + entry) }
         try FileOperations.synchronize(partial.path)
         try beforeRename()
+        try ScratchPaths.publishing { () throws(StorageError) in try moveIntoPlace(for: owner) }
+        ScratchPaths.release(partial.path)
+        if let descriptor { close(descriptor) }
+        descriptor = nil
+        createdParents = []
+        return value
+    }
+
+    private func moveIntoPlace(for owner: stat?) throws(StorageError) {
         rmdir(scratch)
         if isInPlace {
             try FileOperations.renameWithoutReplacing(partial.member, to: DataDirectory(path: path).member)
@@ -101,10 +111,6 @@ package final class DirectoryBuilder {
                 try FileOperations.synchronize(path)
             }
         }
-        if let descriptor { close(descriptor) }
-        descriptor = nil
-        createdParents = []
-        return value
     }
 
     private static func missingParents(of path: String) -> [String] {
@@ -138,6 +144,7 @@ package final class DirectoryBuilder {
             throw .rejected("\(partial.path) exists and contains unrelated files; move it away and retry")
         }
         descriptor = opened
+        ScratchPaths.add(partial.path, parents: createdParents)
         if status.st_uid != geteuid() || status.st_mode & 0o077 != 0 {
             if status.st_uid != geteuid() { _ = fchown(opened, geteuid(), gid_t.max) }
             fchmod(opened, 0o700)

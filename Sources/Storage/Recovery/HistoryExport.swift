@@ -13,9 +13,6 @@ package final class HistoryExport {
     private let connection: Connection
     private let insert: Statement
 
-    /// The unfinished file, which is alone in its directory.
-    package var partialPath: String { staged.path }
-
     // SQLite would sort the keys of a later index in memory (`temp_store`), so the index grows with the table.
     private static let schema = """
         CREATE TABLE history(

@@ -46,14 +46,16 @@ package struct KeyQuery {
         if path == "" || path == "-" { throw StorageError.rejected("--into needs the name of a new file") }
         if path != nil, isBrief { throw StorageError.rejected("--into always writes the values; omit --brief") }
         let export = try path.map(HistoryExport.init)
-        if let export { InterruptCleanup.remove(export.partialPath) }
         let history = try await openHistory(from: since, to: until)
         if let since, history.isInFuture(since) { errorLine("--since is in the future; check its date and time zone.") }
         let end = if let until { try await history.index(until: until) } else { history.now.index }
         var (ranges, shortfall) = try await Self.retainedRanges(of: history, since: since, upTo: end)
-        if since != nil, until == nil, shortfall == nil {
+        var unreadableEnd: HistoryError?
+        if until == nil {
             // Unlike `now`, this fails if an unreadable file hides the latest changes.
-            do { _ = try await history.index(until: .latest) } catch { shortfall = error }
+            do { _ = try await history.index(until: .latest) } catch HistoryError.unreadable(let reason) {
+                unreadableEnd = .unreadable(reason)
+            } catch { if since != nil { shortfall = shortfall ?? error } }
         }
         let limit = limit == 0 ? Int.max : limit
         var count = 0
@@ -81,6 +83,7 @@ package struct KeyQuery {
             let summary: JSONValue = ["file": path, "changes": count]
             line(isJSON ? summary.line : "Wrote \(count) \(count == 1 ? "change" : "changes") to \(path).")
         }
+        if let unreadableEnd { throw unreadableEnd }
         if let shortfall {
             guard since == nil else { throw shortfall }
             errorLine("The retained history is \(await history.allWindows().text).")

@@ -49,7 +49,9 @@ final class RevertPlan {
 
     /// Returns nil if the file does not exist, as after a revert that has finished.
     init?(path: String) throws(CommandError) {
-        guard let file = fopen(path, "re") else {
+        // Without O_NONBLOCK, opening a FIFO would block until it has a writer.
+        let descriptor: Int32 = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
+        guard descriptor >= 0, let file = fdopen(descriptor, "r") else {
             if errno == ENOENT { return nil }
             throw CommandError(
                 v3: "cannot open \(path): \(String(cString: strerror(errno))); run this as the user who made it")
@@ -57,6 +59,7 @@ final class RevertPlan {
         // Anyone can create a file under the name of a finished plan.
         var status = stat()
         guard fstat(fileno(file), &status) == 0, status.st_uid == geteuid(),
+            Self.hasEnd(descriptor, size: status.st_size),
             let header: Header = Inspect.decode(Self.readLine(file))
         else {
             fclose(file)
@@ -94,6 +97,8 @@ final class RevertPlan {
         let descriptor = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard descriptor >= 0, let file = fdopen(descriptor, "w") else { throw failure() }
         defer { fclose(file) }
+        ScratchPaths.add(path)
+        defer { ScratchPaths.release(path) }
         func writeLine(_ bytes: [UInt8]) throws {
             guard fwrite(bytes, 1, bytes.count, file) == bytes.count, fputs("\n", file) >= 0 else { throw failure() }
         }
@@ -128,6 +133,13 @@ final class RevertPlan {
 
     /// Returns false if the file stays.
     func remove() -> Bool { unlink(path) == 0 }
+
+    /// Tells a complete plan from any other file, whose first line may be too large for the memory.
+    private static func hasEnd(_ descriptor: Int32, size: Int) -> Bool {
+        let wanted: [UInt8] = [UInt8(ascii: "\n")] + end + [UInt8(ascii: "\n")]
+        var found: [UInt8] = [UInt8](repeating: 0, count: wanted.count)
+        return pread(descriptor, &found, wanted.count, size - wanted.count) == wanted.count && found == wanted
+    }
 
     /// Empty at the end of the file and after an error.
     private static func readLine(_ file: UnsafeMutablePointer<FILE>) -> [UInt8] {

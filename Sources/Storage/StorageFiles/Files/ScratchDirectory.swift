@@ -1,7 +1,7 @@
 import Glibc
 
 /// A uniquely named directory that only its owner can read. It is removed, with its contents, when the last reference
-/// ends.
+/// ends, or else by `ScratchPaths`.
 ///
 /// That of a killed process may hold a copy of all keys. The next one with the same prefix removes it.
 package final class ScratchDirectory: Sendable {
@@ -32,6 +32,7 @@ package final class ScratchDirectory: Sendable {
             throw .failed(
                 "cannot create the temporary directory \(template): \(FileOperations.errorText(errno))\(remedy)")
         }
+        ScratchPaths.add(created)
         path = created
         descriptor = open(created, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         // Where a directory cannot be locked, `removeAbandoned` cannot lock it either.
@@ -41,6 +42,7 @@ package final class ScratchDirectory: Sendable {
     deinit {
         if let files = FileSystem.simulated { for name in files.names(path) { _ = files.remove(path + "/" + name) } }
         try? FileOperations.removeTree(path)
+        ScratchPaths.release(path)
         close(descriptor)
     }
 

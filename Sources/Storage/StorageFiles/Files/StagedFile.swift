@@ -60,6 +60,10 @@ package final class StagedFile {
     package func publish() throws(StorageError) {
         assert(descriptor < 0, "staged file: appending has ended before it is published")
         try FileOperations.synchronize(path)
+        try ScratchPaths.publishing(takeName)
+    }
+
+    private func takeName() throws(StorageError) {
         if isReplacing { return try FileOperations.rename(path, to: target) }
         // Unlike a rename, a link fails if another command has taken the name meanwhile.
         if link(path, target) == 0 { return try FileOperations.synchronizeName(of: target) }
