@@ -30,6 +30,8 @@ extension KubernetesObject {
 extension FieldChange {
     /// A longer list, object or text of several lines is shown below its path.
     private static let maxInlineBytes = 60
+    /// So is a longer text of one line that has changed. Beside its old value, the new one would be cut off.
+    private static let maxSingleLineBytes: Int = 400
 
     var lines: [String] {
         let mark = old == nil ? "+" : new == nil ? "-" : "~"
@@ -37,7 +39,9 @@ extension FieldChange {
         let values = [old, new].compactMap { $0 }.map(YAMLWriter.inline)
         let before = Self.block(old)
         let after = Self.block(new)
-        if max(before.count, after.count) == 1 || values.allSatisfy({ $0.utf8.count <= Self.maxInlineBytes }) {
+        let isShort: Bool = values.count == 1 || values.allSatisfy { $0.utf8.count <= Self.maxSingleLineBytes }
+        if max(before.count, after.count) == 1 && isShort || values.allSatisfy({ $0.utf8.count <= Self.maxInlineBytes })
+        {
             return [heading + " " + values.joined(separator: " -> ")]
         }
         return [heading] + LineDiff.unified(from: before, to: after).dropFirst()

@@ -1,3 +1,5 @@
+import OperatorText
+
 /// Compares two texts by line, with bounded work. The result is always correct, but not minimal for very different
 /// texts.
 package enum LineDiff {
@@ -29,6 +31,27 @@ package enum LineDiff {
             added = (added.old + hunk.count - counts.new, added.new + hunk.count - counts.old)
         }
         return lines
+    }
+
+    /// Cuts a diff to `count` lines of about `length` characters. A long line that replaces another is shown from just
+    /// before their first difference.
+    static func shortened(_ lines: [String], count: Int, length: Int) -> [String] {
+        var result: [String] = []
+        var rest: ArraySlice<String> = lines[...]
+        while let first = rest.first, result.count < count {
+            let removed: ArraySlice<String> = rest.prefix { $0.utf8.first == UInt8(ascii: "-") }
+            var added: [String] = Array(rest.dropFirst(removed.count).prefix { $0.utf8.first == UInt8(ascii: "+") })
+            var block: [String] = removed.isEmpty && added.isEmpty ? [first] : Array(removed)
+            for (offset, (old, new)) in zip(removed, added).enumerated() {
+                let common: Int = zip(old.unicodeScalars, new.unicodeScalars).dropFirst().prefix { $0 == $1 }.count
+                guard common > length / 2, max(old.utf8.count, new.utf8.count) > length else { continue }
+                block[offset] = "-…" + String(old.unicodeScalars.dropFirst(common - length / 20))
+                added[offset] = "+…" + String(new.unicodeScalars.dropFirst(common - length / 20))
+            }
+            result += block + added
+            rest = rest.dropFirst(block.count + added.count)
+        }
+        return result.prefix(count).map { SafeText.shortened($0, to: length) }
     }
 
     private static func edits(from old: ArraySlice<String>, to new: ArraySlice<String>) -> [Edit] {

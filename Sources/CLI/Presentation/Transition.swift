@@ -39,8 +39,8 @@ package struct Transition {
         if lines.isEmpty { return ["(the values differ only in bytes that are not shown, such as \(example))"] }
         if before == nil || after == nil { lines.removeFirst() }
         let omitted = lines.count - Self.maxLines
-        return lines.prefix(Self.maxLines).map { SafeText.shortened($0, to: Self.maxLineLength) }
-            + (omitted > 0 ? ["… (\(omitted) more lines; the JSON output has the whole values)"] : [])
+        return LineDiff.shortened(lines, count: Self.maxLines, length: Self.maxLineLength)
+            + (omitted > 0 ? ["… (\(omitted) more lines; the JSON output of `diff` has the whole values)"] : [])
     }
 
     /// Returns `heading` and the summary on one line, followed by the indented diff.

@@ -17,7 +17,8 @@ final class RevertCommand {
             <when> is \(Moment.syntax).
 
             Keys that changed after --until are conflicts, and are left alone. The exit status is then 1, except with --dry-run.
-            Keys whose lease is gone, or whose TTL has run out, are skipped, and so are the keys of locks and elections.
+            Keys whose lease is gone, or whose TTL has run out, are skipped. So are the keys that may be locks: those of
+            etcd's locks and elections, those under a TTL or under another lease than at --to, and absent ones that had either.
 
             With --source, the changes are read from files, and the cluster may be etcd. A backup needs no --to: the keys that the
             cluster lacks come back, and all other differences are conflicts.
@@ -32,7 +33,7 @@ final class RevertCommand {
             Flag("deleted-only", kind: .bool, usage: "only bring back keys that are absent now"),
             Flag(
                 "force", kind: .bool,
-                usage: "also overwrite keys that changed after --until, and change the keys of locks"),
+                usage: "also overwrite keys that changed after --until, and change the keys that may be locks"),
             Flag(
                 "force-until", kind: .string(),
                 usage: "like --force, but keep the keys that changed after this point in time"),
@@ -79,6 +80,7 @@ final class RevertCommand {
                 endpoints: connection.v3.endpoints.map(\.url), http: connection.v3.http, options: options,
                 console: invocation.console, authorization: connection.authorization)
             var writer = V2RevertWriter(client, timeout: connection.queryTimeout) { command.pass.source.ttlNow }
+            if !command.flags.bool("dry-run") { try await writer.requireAPI() }
             try await command.requireMatch { try await writer.exists($0.range.start) }
             try await command.run { writer }
         }
@@ -222,7 +224,7 @@ final class RevertCommand {
                     history.space == .v3 && writer.revisions.count > 0
                     ? " (\(Self.count(writer.revisions.count, "transaction")))" : ""
                 console.line("Done: \(report.summary)\(writes).")
-                await printUndoCommands(for: writer.revisions)
+                await printUndoCommands(for: writer.revisions, changingLocks: report.needsForceToUndo)
             }
         } catch {
             throw interruption(error, after: report)
@@ -231,7 +233,7 @@ final class RevertCommand {
         try requireComplete(report)
     }
 
-    private func printUndoCommands(for revisions: [Int64]) async {
+    private func printUndoCommands(for revisions: [Int64], changingLocks: Bool) async {
         guard pass.source.liveHistory != nil else {
             if let first = revisions.first, let last = revisions.last {
                 console.line(
@@ -247,7 +249,8 @@ final class RevertCommand {
             console.line("Other clients wrote in between, so undoing it takes \(ranges.count) commands.")
         }
         for range in ranges.reversed() {
-            console.line("To undo it, run: " + commandLine(to: range.to, until: range.until, given("v2", "exact")))
+            let options: [String] = given("v2", "exact") + (changingLocks ? ["--force-until", "\(range.until)"] : [])
+            console.line("To undo it, run: " + commandLine(to: range.to, until: range.until, options))
         }
     }
 

@@ -53,6 +53,11 @@ struct RevertPlanner {
             undone.before.map { $0.lease != 0 && !liveLeases.contains($0.lease) || $0.expiration ?? .max <= now }
             ?? false
         guard let step = makeStep(undone, later: later, hasExpired: hasExpired) else { return due }
+        if step.status == .lock, step.current != nil {
+            // A directory cannot go while it contains this node.
+            due += openDirectories.filter(Self.isDeferred).map { $0.with(.lock) }
+            openDirectories.removeAll(where: Self.isDeferred)
+        }
         if Self.isDeferred(step) || step.target?.isDirectory == true { openDirectories.append(step) }
         return Self.isDeferred(step) ? due : due + [step]
     }
@@ -94,7 +99,7 @@ struct RevertPlanner {
         }
         if KeyState.isReverted(current, to: step.target) { return step.with(.alreadyReverted) }
         if hasExpired, !options.restoresExpired { return step.with(.expired) }
-        if isLock, !options.changesLocks { return step.with(.lock) }
+        if isLock || step.mayBeLock, !options.changesLocks { return step.with(.lock) }
         if options.isDeletedOnly, current != nil { return step.with(.conflict) }
         if let later, !options.mayOverwrite(later), !isHalfReplaced(undone, later) {
             return step.with(.conflict)

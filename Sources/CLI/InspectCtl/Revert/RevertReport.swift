@@ -25,6 +25,8 @@ final class RevertReport {
     private let total: UInt64?
     private(set) var count: UInt64 = 0
     private(set) var shortPreview = ShortPreview()
+    /// Whether undoing the written steps changes a key that may be a lock.
+    private(set) var needsForceToUndo: Bool = false
 
     /// `stage` and `total`, the expected number of steps, are shown as progress.
     init(_ form: Form, stage: String = "comparing keys", total: UInt64? = nil, print: @escaping (String) -> Void) {
@@ -39,7 +41,7 @@ final class RevertReport {
     /// - Parameter isExpected: Whether the key is as it was at the preview.
     func add(_ step: RevertStep, isExpected: Bool = false) {
         switch form {
-        case .preview: if step.status != .alreadyReverted { print(step.text + "\n") }
+        case .preview: if step.status != .alreadyReverted { print(step.lines.joined(separator: "\n") + "\n") }
         case .shortPreview: addToShortPreview(step)
         case .result:
             if !isExpected, step.status != .written, step.status != .alreadyReverted { print(step.text + "\n") }
@@ -47,6 +49,7 @@ final class RevertReport {
         }
         counts[step.status, default: 0] += 1
         if step.status == .planned || step.status == .written { actions[step.action, default: 0] += 1 }
+        if step.status == .written, step.isLock || step.reversed.mayBeLock { needsForceToUndo = true }
         count += 1
         ProgressPrinter.report(stage, count, total)
     }
@@ -57,10 +60,12 @@ final class RevertReport {
         case .expired: shortPreview.add("skip as expired", key: step.key, lines: [step.text])
         case .conflict where self[.conflict] >= ShortPreview.maxListed:
             shortPreview.add("leave alone as further conflicts", key: step.key, lines: [step.text])
+        case .lock where !step.isLock: shortPreview.add("skip as possible locks", key: step.key, lines: [step.text])
         case .planned where step.laterChange == nil && !step.isLock:
-            shortPreview.add(
-                step.action + (step.losesExpiry ? " without a lease or TTL" : ""), key: step.key, lines: [step.text])
-        case .planned, .written, .conflict, .tooLarge, .lock: shortPreview.addWarning([step.text])
+            let expiry: String = step.losesExpiry ? " without a lease or TTL" : ""
+            let doubt: String = step.mayBeLock ? ", although they may be locks" : ""
+            shortPreview.add(step.action + expiry + doubt, key: step.key, lines: step.lines)
+        case .planned, .written, .conflict, .tooLarge, .lock: shortPreview.addWarning(step.lines)
         }
     }
 
@@ -82,6 +87,21 @@ final class RevertReport {
 extension RevertStep {
     fileprivate var action: String { target == nil ? "remove" : current == nil ? "restore" : "change" }
 
+    /// `text`, and the parts that differ in a value that is too long for it.
+    fileprivate var lines: [String] {
+        guard status == .planned, current != nil, target != nil else { return [text] }
+        return [text] + Transition(from: current, to: target).diff.map { "    " + $0 }
+    }
+
+    /// The reason why only `--force` writes the key; nil if there is none.
+    private var lockReason: String? {
+        if isLock { return "it belongs to a lock or an election" }
+        guard mayBeLock else { return nil }
+        guard let current else { return "it had a lease or TTL that has not ended, so it may be a released lock" }
+        let holder: String = current.lease == 0 ? "a TTL" : "lease \(GoFormat.lease(current.lease))"
+        return "it is under \(holder), so it may be a lock"
+    }
+
     var text: String {
         let transition = Transition(from: current, to: target).summary
         let later = laterChange.map { change in
@@ -96,7 +116,7 @@ extension RevertStep {
         case .planned, .written, .alreadyReverted:
             let notes = [
                 losesExpiry ? "without its lease or TTL, which has ended" : nil, later.map { "overwrites the \($0)" },
-                isLock ? "it belongs to a lock or an election" : nil,
+                lockReason,
                 removesDirectory ? "only if the directory is empty by then" : nil,
             ]
             label = action
@@ -114,7 +134,7 @@ extension RevertStep {
                 ? "its TTL, or that of its directory, has run out" : "its lease \(GoFormat.lease(lease)) is gone"
         case .lock:
             label = "skip"
-            detail = "it belongs to a lock or an election; only --force changes it"
+            detail = (lockReason ?? "it contains a node that may be a lock") + "; only --force changes it"
         case .tooLarge:
             label = "skip"
             detail = "the guarded write is larger than the server accepts"

@@ -14,7 +14,7 @@ struct RevertStep: Equatable, Sendable {
         case expired
         /// The guarded write exceeds the server's request size.
         case tooLarge
-        /// The key belongs to a lock or an election.
+        /// The key belongs to a lock or an election, or may do so.
         case lock
     }
 
@@ -47,6 +47,17 @@ struct RevertStep: Equatable, Sendable {
                 }
         }
     }
+
+    /// Whether the step may take or give a lock that has any other name, such as Patroni's `leader`.
+    ///
+    /// A key under a TTL, or under another lease than before, may have a new holder. An absent one may have been released.
+    var mayBeLock: Bool {
+        guard let current else { return target.map { $0.lease != 0 || $0.expiration != nil } ?? false }
+        return current.expiration != nil || current.lease != 0 && current.lease != target?.lease
+    }
+
+    /// The step that undoes this one.
+    var reversed: RevertStep { RevertStep(key: key, current: target, target: current) }
 
     /// Whether a v2 directory has to go, which is possible only after its children have.
     var removesDirectory: Bool { current?.isDirectory == true && target?.isDirectory != true }

@@ -1,4 +1,5 @@
 import Ctl
+import HTTPTransport
 
 /// Reverts v2 nodes one at a time, since v2 has no transactions. Files are guarded by `prevIndex` or `prevExist=false`.
 ///
@@ -30,6 +31,12 @@ struct V2RevertWriter: RevertWriter {
     }
 
     mutating func exists(_ path: [UInt8]) async throws -> Bool { try await read(path) != nil }
+
+    /// The history is also served at a port that has no v2 API.
+    mutating func requireAPI() async throws {
+        // Any answer of the API will do, and this request reads no listing and waits for no quorum.
+        _ = try await response(to: ClusterRequest("GET", key: Array("/_etclite-revert".utf8), query: [:]))
+    }
 
     /// Returns false if a guard failed.
     private mutating func write(_ step: RevertStep) async throws -> Bool {
@@ -90,9 +97,18 @@ struct V2RevertWriter: RevertWriter {
     /// Returns nil if the node is not as the request requires.
     private mutating func send(_ request: ClusterRequest) async throws -> KeyResponse? {
         do {
-            return try KeyResponse(await client.response(to: request, before: .now + timeout))
+            return try KeyResponse(await response(to: request))
         } catch UnexpectedResponse.etcdError(let code, _, _, _) where Self.conflictCodes.contains(code) {
             return nil
         }
+    }
+
+    private mutating func response(to request: ClusterRequest) async throws -> HTTPClientResponse {
+        let response: HTTPClientResponse = try await client.response(to: request, before: .now + timeout)
+        guard response.status != 404 || response.headers["Content-Type"] == "application/json" else {
+            throw CommandError(
+                v3: "an endpoint does not serve the v2 API; give --endpoints the URLs of --listen-client-http-urls")
+        }
+        return response
     }
 }
