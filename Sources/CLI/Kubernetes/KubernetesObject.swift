@@ -18,6 +18,8 @@ package struct KubernetesObject: Sendable {
     package let metadata: ObjectMetadata
     /// The members are sorted by name. Fields that the table lacks are named by their numbers.
     package let tree: JSONValue
+    /// The names in `tree` that are such numbers. A key of a map may look the same.
+    let numberNames: Set<[UInt8]>
     /// The tree with the Secret data, if `tree` hides any.
     private let revealed: JSONValue?
 
@@ -25,7 +27,8 @@ package struct KubernetesObject: Sendable {
     ///
     /// - Parameter modRevision: The key's, which becomes `resourceVersion`. Kubernetes does not store that field.
     package init?(_ value: [UInt8], modRevision: Int64? = nil, options: Options = Options()) {
-        guard let metadata = ObjectMetadata(value), let stored = ObjectDecoder.decode(value),
+        var numberNames: Set<[UInt8]> = []
+        guard let metadata = ObjectMetadata(value), let stored = ObjectDecoder.decode(value, numberNames: &numberNames),
             var tree = ServedForm.convert(stored, storedBytes: value.count)
         else { return nil }
         if var fields = tree.member("metadata") {
@@ -36,6 +39,7 @@ package struct KubernetesObject: Sendable {
         tree = tree.sortedByName
         let redacted = metadata.isSecret && !options.showsSecrets ? SecretRedaction.redact(tree) : nil
         self.metadata = metadata
+        self.numberNames = numberNames
         self.tree = redacted ?? tree
         revealed = redacted == nil || redacted == tree ? nil : tree
     }

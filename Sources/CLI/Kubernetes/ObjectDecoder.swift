@@ -16,9 +16,16 @@ struct ObjectDecoder {
     /// Bounds time and memory, because an empty message of two bytes stands for all the fields of its type.
     private var remainingFields = 1_000_000
     private var depth = 0
+    private var numberNames: Set<[UInt8]> = []
 
     /// Returns nil if the value is malformed or exceeds a limit.
     static func decode(_ value: [UInt8]) -> JSONValue? {
+        var numberNames: Set<[UInt8]> = []
+        return decode(value, numberNames: &numberNames)
+    }
+
+    /// - Parameter numberNames: Receives the names of the fields that appear under their numbers.
+    static func decode(_ value: [UInt8], numberNames: inout Set<[UInt8]>) -> JSONValue? {
         guard value.count <= maxBytes else { return nil }
         switch StoredValue(value) {
         case .protobuf(let apiVersion, let kind, let body):
@@ -26,6 +33,7 @@ struct ObjectDecoder {
             var decoder = ObjectDecoder()
             let tree = decoder.decodeMessage(message, APITypes.fields(apiVersion: apiVersion, kind: kind))
             guard decoder.remainingFields >= 0 else { return nil }
+            numberNames = decoder.numberNames
             return tree.setting("apiVersion", to: JSONValue(apiVersion)).setting("kind", to: JSONValue(kind))
         case .json: return parseJSON(value)
         case .encrypted, nil: return nil
@@ -51,7 +59,9 @@ struct ObjectDecoder {
         }
         for (number, values) in unread.sorted(by: { $0.key < $1.key }) {
             let guesses = values.map { decodeUnknown($0) }
-            members.append((Array(String(number).utf8), guesses.count == 1 ? guesses[0] : .array(guesses)))
+            let name: [UInt8] = Array(String(number).utf8)
+            numberNames.insert(name)
+            members.append((name, guesses.count == 1 ? guesses[0] : .array(guesses)))
         }
         return .object(members)
     }

@@ -100,6 +100,9 @@ extension ObjectEdit.Conflict {
         case .replaced: "another object has taken its name; see `etclitectl kube history`"
         case .unreadable: "it is now encrypted, or stored in another version; set the fields with `kubectl edit`"
         case .deletesStorage: "it has no claim, so its earlier reclaim policy would delete its data; bind it first"
+        case .unknownField(let number):
+            "it has a field that this release knows only by its number, \(number), and cannot patch; "
+                + "upgrade etclitectl, or set the fields with `kubectl edit`"
         case .changedAgain(let path): "\(SafeText.escaped(path.utf8)) was changed again; see `etclitectl kube history`"
         case .shared(let path, let manager):
             "\(SafeText.escaped(path.utf8)) was also changed by \(SafeText.escaped(manager.utf8)); "

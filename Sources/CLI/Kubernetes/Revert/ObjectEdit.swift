@@ -28,6 +28,8 @@ package struct ObjectEdit {
         case deleted, replaced, unreadable
         /// Kubernetes would delete the storage of a released volume.
         case deletesStorage
+        /// A patch would name a field by its protobuf number, and kube-apiserver would drop that field.
+        case unknownField(number: String)
         case changedAgain(path: String)
         /// Reverting the field would also undo a write that is not selected.
         case shared(path: String, manager: String)
@@ -126,6 +128,14 @@ package struct ObjectEdit {
         let check = JSONPatch(requiring: places, asIn: reverted)
         var managers = check
         managers.add(earlierManagers(present.managedFields), at: "/metadata/managedFields")
+        let numberNames: Set<[UInt8]> = before.numberNames.union(after.numberNames).union(present.numberNames)
+        if !numberNames.isEmpty {
+            var names: [[UInt8]] = [values, managers].flatMap { $0.document.allNames }
+            for case .member(let name) in places.flatMap(\.steps) { names.append(name) }
+            if let name = names.first(where: numberNames.contains) {
+                throw .unknownField(number: String(decoding: name, as: UTF8.self))
+            }
+        }
         return Patches(
             values: pending.isEmpty ? nil : values.document,
             managers: !pending.isEmpty || isHalfDone ? managers.document : nil,
@@ -156,5 +166,12 @@ package struct ObjectEdit {
             .union(after.managedFields.claims.filter { taken.contains($0.path) })
         return present.list(
             with: claims.filter { object.earlierClaims[$0] != false && $0.manager.name != Self.fieldManager })
+    }
+}
+
+extension JSONValue {
+    /// The names of the members at any depth.
+    fileprivate var allNames: [[UInt8]] {
+        members.flatMap { [$0.name] + $0.value.allNames } + elements.flatMap(\.allNames)
     }
 }

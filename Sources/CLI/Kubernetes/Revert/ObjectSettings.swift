@@ -27,6 +27,8 @@ struct ObjectSettings {
     let whole: JSONValue
     /// Without the status, and with only the labels and annotations of the metadata.
     let tree: JSONValue
+    /// See `KubernetesObject.numberNames`.
+    let numberNames: Set<[UInt8]>
 
     var managedFields: ManagedFields { ManagedFields(of: whole) }
     var apiVersion: String { whole.member("apiVersion")?.scalarText ?? "" }
@@ -35,11 +37,12 @@ struct ObjectSettings {
         guard let object = KubernetesObject(value, options: .init(showsSecrets: true, showsManagedFields: true)) else {
             return nil
         }
-        self.init(object.metadata, whole: object.tree)
+        self.init(object.metadata, whole: object.tree, numberNames: object.numberNames)
     }
 
-    private init(_ metadata: ObjectMetadata, whole: JSONValue) {
+    private init(_ metadata: ObjectMetadata, whole: JSONValue, numberNames: Set<[UInt8]>) {
         self.metadata = metadata
+        self.numberNames = numberNames
         self.whole = whole
         var spec = whole.member("spec")
         if let template = spec?.member("template"), let own = template.member("metadata") {
@@ -88,7 +91,9 @@ struct ObjectSettings {
     /// This state, with the values that another one has in these fields.
     func adopting(_ places: [FieldPath], from other: ObjectSettings) -> ObjectSettings {
         var patch = JSONPatch(requiring: [], asIn: whole)
-        return ObjectSettings(metadata, whole: patch.restore(places, in: whole, to: other.whole).sortedByName)
+        return ObjectSettings(
+            metadata, whole: patch.restore(places, in: whole, to: other.whole).sortedByName,
+            numberNames: numberNames.union(other.numberNames))
     }
 
     /// The values to write over a later state. A Node keeps its present system taints, because an old one could evict
