@@ -39,6 +39,8 @@ package struct PreparedCopy {
             let checksum = try log.map { (log) throws(StorageError) in try SnapshotFile.logChecksum(for: file, in: log)
             }
             try ManifestDatabase.writeManifest(file, identity, logChecksum: checksum)
+            // etcd's clients save the bytes as they come.
+            if case .backup = purpose { try file.seal() }
             return try ManifestDatabase.readManifest(StateReader(file))
         }
         try FileOperations.remove(partial)
