@@ -63,7 +63,7 @@ struct ImportDryRun {
                 return reject("\(directory.path) already has etclite's data; give etcd's --data-dir")
             }
             return reject(
-                "\(directory.path) holds no files of etcd, so a new member would start empty; check --data-dir")
+                "\(directory.path) holds no files of etcd; check --data-dir")
         }
         var status = stat()
         if stat(directory.member, &status) == 0, status.st_uid != geteuid() {
@@ -142,6 +142,7 @@ struct ImportDryRun {
     }
 
     private func reportBackups() {
+        report("backups", ImportElection.fileCopyNotice)
         if configuration.sendsEtcdSnapshots { return }
         report(
             "backups",

@@ -126,6 +126,11 @@ struct ImportElection {
         return (text, .warning)
     }
 
+    /// etcd's guides allow such a job. A link to `tree.db` would not help it, because that file lacks its WAL.
+    static let fileCopyNotice: String =
+        "after the import, member/snap/db has no keys, so a job that copies this file succeeds and saves nothing. Such a job "
+        + "must change to `etcliteutl backup DATA-DIR FILE`, or to `etcdctl snapshot save FILE`"
+
     static var alarmError: StartupError {
         .fatal(
             "cannot import: etcd has a CORRUPT alarm for a member that the import needs. etcd's files are unchanged. Start etcd "
@@ -317,6 +322,7 @@ extension ServerConfiguration {
         if importsEtcd, directory.holdsEtcdFiles {
             let log = Logger(label: "import")
             log.notice("converting etcd's data")
+            log.warning("\(ImportElection.fileCopyNotice)")
             if let stricterCertificateRules { log.notice("\(stricterCertificateRules)") }
         }
         do throws(StorageError) {

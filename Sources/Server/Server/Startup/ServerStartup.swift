@@ -38,6 +38,7 @@ final class ServerStartup {
         try requireUsableHost()
         let state = try setAsideIfAsked() ? .empty : configuration.directoryState
         let origin = Origin.choose(state, flags)
+        if case .newMember(.bootstrap) = origin { try requireNoImport() }
 
         // 2. Bind the ports, so that a conflict is found before a member is created.
         try context.loadCredentials()
@@ -96,6 +97,15 @@ final class ServerStartup {
         Logger(label: "auto-join").warning(
             "moved the files of member \(member) to \(path); remove that when convenient")
         return true
+    }
+
+    /// For a member that would bootstrap an empty cluster, which clients would take for etcd's.
+    private func requireNoImport() throws(StartupError) {
+        guard configuration.importsEtcd else { return }
+        throw .fatal(
+            "--import-etcd found nothing to import in \(configuration.dataDirectory); give etcd's --data-dir. If this member's "
+                + "data is lost, add it to the others again, and start it with --initial-cluster-state existing. To start an empty "
+                + "cluster, omit --import-etcd")
     }
 
     private func mayBecomeProxy(_ origin: Origin) -> Bool {
@@ -170,6 +180,7 @@ final class ServerStartup {
         let log = Logger(label: "etcdserver")
         switch way {
         case .bootstrap(let list):
+            try requireNoImport()
             if flags.initialData == .file { try configuration.verifyAutoJoinFlags() }
             let cluster = try configuration.bootstrapCluster(discover(list) ?? configuration.parseInitialCluster())
             guard cluster.members.count > 1 else { return cluster }
@@ -226,7 +237,9 @@ final class ServerStartup {
                 }
             case .bootstrap:
                 switch remote?.nextStep() ?? .bootstrap {
-                case .bootstrap: return joining.makeNewCluster()
+                case .bootstrap:
+                    if flags.initialData != .file, remote?.hasRestored != true { try requireNoImport() }
+                    return joining.makeNewCluster()
                 case .wait(let reason): log.report(reason)
                 // This can take hours. A member with data may have appeared by then, so the others are asked again.
                 case .download(let download): log.report(download.run())
