@@ -286,9 +286,10 @@ package final class ClusterRecorder {
         }
     }
 
-    /// Continues the comparison, and compacts when that is due.
+    /// Continues the comparison, notes the cluster's authentication, and compacts when that is due.
     private func maintain(_ store: RecordingStore, checkingWith source: EtcdSource) throws {
         if try store.comparison?.advance() == true { try store.confirm() }
+        if store.comparison == nil, try source.hasAuthentication() { try store.noteMissingUsers() }
         guard store.comparison == nil, WallClock.monotonic - compactedAt >= Self.compactionInterval else { return }
         compactedAt = WallClock.monotonic
         try store.compact()

@@ -57,6 +57,8 @@ final class EtcdSource: Sendable {
     private let loop: any EventLoop
     private let client: V3Client
     private let cluster = Mutex<UInt64?>(nil)
+    /// Whether the client's certificate names a user; nil until etcd has been asked.
+    private let isCertificateUser: Mutex<Bool?>
 
     /// Reads the certificates, which may have been renewed, and logs in.
     init(_ url: HTTPURL, _ settings: RecorderSettings, loop: any EventLoop) throws {
@@ -64,6 +66,7 @@ final class EtcdSource: Sendable {
         self.url = url
         self.loop = loop
         excluded = settings.excluded
+        isCertificateUser = Mutex(settings.user == nil && settings.tls.certificateFile != nil ? nil : false)
         var options = V3Client.Settings()
         options.maxMessageBytes = Self.maxMessageBytes
         options.dialTimeout = .seconds(5)
@@ -93,6 +96,29 @@ final class EtcdSource: Sendable {
         let header = try await range(request, seconds: 10).header
         guard Self.validRevisions.contains(header.revision) else { throw GRPCClient.Failure.invalidResponse }
         return Head(cluster: header.clusterID, revision: header.revision)
+    }
+
+    /// Whether the cluster has authentication on. It then answers only a client with a token or a certificate.
+    func hasAuthentication() throws -> Bool {
+        if client.token != nil { return true }
+        if let known = isCertificateUser.withLock({ $0 }) { return known }
+        let isOn: Bool = try wait { try await self.readAuthenticationStatus() }
+        isCertificateUser.withLock { $0 = isOn }
+        return isOn
+    }
+
+    private func readAuthenticationStatus() async throws -> Bool {
+        do {
+            return try await client.call(.authStatus).enabled
+        } catch V3CallError.rejected(_, "etcdserver: permission denied") {
+            return true
+        } catch V3CallError.rejected(12, _) {
+            // UNIMPLEMENTED: etcd 3.4 tells it only by the way in which it rejects a login.
+            do { _ = try await client.call(.authenticate) } catch V3CallError.rejected(_, let message) {
+                return !message.contains("authentication is not enabled")
+            }
+            return true
+        }
     }
 
     /// The number of keys that are not excluded. Nil if the revision is compacted.

@@ -4,6 +4,7 @@ import Raft
 import Recovery
 import ReplicaRuntime
 import StateStore
+import StateTransfer
 import StorageFiles
 
 /// All keys of the cluster at one revision, in a work directory that ends with this value.
@@ -14,6 +15,7 @@ struct Listing {
     let builder: DirectoryBuilder
     let head: EtcdSource.Head
     let isExcluding: Bool
+    private let hasAuthentication: Bool
     private let time = WallClock.systemTime
     private let sorter: RevisionSorter
     private var leases: [(id: Int64, seconds: Int64)] = []
@@ -23,6 +25,7 @@ struct Listing {
     {
         builder = try DirectoryBuilder(ignoringContentsOf: directory)
         head = try source.head()
+        hasAuthentication = try source.hasAuthentication()
         isExcluding = !source.excluded.all.isEmpty
         let sorter = try RevisionSorter(builder.scratch + "/listing.db")
         self.sorter = sorter
@@ -64,6 +67,7 @@ struct Listing {
         var buffer = WriteBuffer()
         buffer.members = [Member(id: member, name: "recorder", peerURLs: ["http://localhost:2380"])]
         buffer.state = writer.state
+        if hasAuthentication { buffer.access = MissingUsers.noted }
         buffer.timeline = timeline
         buffer.state.time = time
         buffer.state.clockSteps = clockSteps

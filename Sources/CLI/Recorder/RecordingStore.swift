@@ -196,6 +196,14 @@ final class RecordingStore {
         throw RecorderError.unrecordable("revision \(built.revision) does not follow from the recorded keys")
     }
 
+    /// Notes that the cluster has authentication, unless the recording says so already.
+    func noteMissingUsers() throws {
+        guard !MissingUsers.isNoted(in: machine.access) else { return }
+        let time: Int64 = try readClock()
+        _ = try apply(V3AuthCodec.encode(MissingUsers.note, time: time, client: StoreView.recorderClient, request: 0))
+        try commit()
+    }
+
     /// Estimates the space that the history needs for the deletions of the last entry.
     private func deletedBytes(_ events: [MVCCEvent]) throws -> Int {
         var stored = StoredKeys(reader, withValues: true)

@@ -1,3 +1,4 @@
+import Codec
 import HistoryStore
 import Raft
 import RaftLog
@@ -6,27 +7,50 @@ import StorageFiles
 
 /// Creates and verifies backups. A backup is a single file that the `sqlite3` shell can open.
 package enum Backup {
+    /// The note for a backup of a member without a quorum.
+    package static let staleNotice: String =
+        "the member could not confirm with a quorum that it is up to date; back up a healthy member if there is one"
+
+    /// The error with which a command ends after it has saved a doubtful backup.
+    package static func doubt(about path: String) -> StorageError {
+        .rejected("\(path) is saved and can be used, but may lack acknowledged writes; keep the previous backup")
+    }
+
     /// Copies the committed state of a data directory to a new file. A server may be running on the directory.
     ///
     /// - Parameter onOmittedTail: Called when the log has entries that the backup does not include.
     /// - Parameter warn: Called with each reason why the backup may lack acknowledged writes.
-    /// - Parameter onIncomplete: Called when it lacks committed writes that the directory has.
+    /// - Parameter onDoubt: Called when it omits writes at the end of the member's log, or the member has no quorum. The
+    ///   file is kept, but the command must fail.
     package static func make(
         of path: String, to file: String, as purpose: BackupFile.Purpose = .kept, progress: ProgressReport? = nil,
         onOmittedTail: (UncommittedTail) -> Void = { _ in },
-        warn: (String) -> Void = { _ in }, onIncomplete: () -> Void = {}
+        warn: (String) -> Void = { _ in }, onDoubt: () -> Void = {}
     ) throws(StorageError) -> CopyManifest {
         let directory = try ReadOnlyOpen.directory(path)
         try requireNotDiverged(directory)
+        let hasLeader: Bool = DirectorySource.awaitLeader(of: directory)
         let source = DirectorySource(directory)
+        // A running member always has entries on their way, which nobody has acknowledged before this command began.
+        let isStopped: Bool = directory.lockHolder == .unlocked
         let reader = try source.reader.get()
         let manifest =
             source.freshness.unconfirmedTail == nil
             ? try BackupFile.make(of: reader, to: file, as: purpose, progress: progress)
             : try BackupFile.make(ofStateIn: reader.directory, to: file, as: purpose, progress: progress)
-        if let tail = source.freshness.uncommittedTail(after: manifest.applied.index) { onOmittedTail(tail) }
+        var isDoubtful: Bool =
+            source.freshness.omitsCommittedEntries(after: manifest.applied.index)
+            || isStopped && source.freshness.lossNotice != nil
+        if let tail = source.freshness.uncommittedTail(after: manifest.applied.index) {
+            onOmittedTail(tail)
+            if isStopped, try reader.log.hasWrites(in: tail) { isDoubtful = true }
+        }
         source.freshness.notices(after: manifest.applied.index).forEach(warn)
-        if source.freshness.omitsCommittedEntries(after: manifest.applied.index) { onIncomplete() }
+        if !hasLeader || source.isStalled {
+            warn(staleNotice)
+            isDoubtful = true
+        }
+        if isDoubtful { onDoubt() }
         Freshness.notices(forMember: manifest.member, of: manifest.configuration).forEach(warn)
         return manifest
     }
@@ -59,6 +83,16 @@ package enum Backup {
 }
 
 extension LogContents {
+    /// The empty entry of a new leader is all that an orderly shutdown may leave uncommitted.
+    fileprivate func hasWrites(in tail: UncommittedTail) throws(StorageError) -> Bool {
+        var isFound: Bool = false
+        try visit(from: link(at: tail.first.previous)) { (entry: LogEntry, _: UInt32) in
+            isFound = entry.payload.kind != EntryKind.empty.rawValue
+            return !isFound
+        }
+        return isFound
+    }
+
     /// For a copy that applies the entries up to `index`.
     func requireConfirmed(upTo index: Index, in directory: DataDirectory) throws(StorageError) {
         guard MarkerFile.recording.exists(in: directory), try min(index, last()) > confirmed else { return }
@@ -70,11 +104,6 @@ extension LogContents {
 
 /// A backup streamed from a running server. It gets its name only once it is verified, and leaves no file otherwise.
 package final class IncomingBackup {
-    /// The note for a backup that its member has marked as possibly stale.
-    package static let staleNotice =
-        "the member could not confirm with a quorum that it is up to date, so this backup may lack acknowledged writes; "
-        + "keep the previous one, and back up a healthy member if there is one"
-
     private let file: StagedFile
     private let purpose: BackupFile.Purpose
 

@@ -15,14 +15,17 @@ package enum EtcdExport {
         package let summary: SnapshotSummary
         /// Warnings for the operator.
         package let notices: [String]
-        /// Whether the snapshot lacks committed writes that its source has.
-        package let isIncomplete: Bool
+        /// Whether the snapshot may lack acknowledged writes; see `Backup.make`.
+        package let isDoubtful: Bool
     }
 
     /// - Parameters:
     ///   - source: A backup or a data directory. A server may be running on the directory.
     ///   - path: The snapshot to create, which must not exist.
-    package static func run(_ source: String, to path: String, progress: ProgressReport? = nil) throws(StorageError)
+    ///   - mayDropAuth: Accepts a snapshot without authentication from a source that had it.
+    package static func run(
+        _ source: String, to path: String, mayDropAuth: Bool = false, progress: ProgressReport? = nil
+    ) throws(StorageError)
         -> Report
     {
         guard !EtcdImport.isEtcdData(source) else {
@@ -32,25 +35,31 @@ package enum EtcdExport {
         defer { withExtendedLifetime(staged) {} }
         let (backup, manifest): (String, CopyManifest)
         var notices: [String] = []
-        var isIncomplete = false
+        var isDoubtful = false
         if FileOperations.isDirectory(source) {
             backup = staged.directory + "/backup.db"
             manifest = try Backup.make(
                 of: source, to: backup, progress: progress, warn: { notices.append($0) },
-                onIncomplete: { isIncomplete = true })
+                onDoubt: { isDoubtful = true })
         } else {
             progress?("verifying the backup", 0, nil)
             manifest = try Backup.inspect(of: source)
             backup = source
         }
         let revisions = try BackupRevisions(backup: backup)
-        try write(revisions, to: staged.path, progress)
+        let access: AuthStores = try MissingUsers.accept(revisions.access, mayDropAuth: mayDropAuth)
+        guard mayDropAuth || access.v3.isEnabled || !access.v2.isEnabled else {
+            throw .rejected(
+                "only v2 authentication is on, which etcd's snapshots cannot hold, so a cluster restored from one is open to "
+                    + "everyone. Turn v3 authentication on first, or accept that with --without-auth")
+        }
+        try write(revisions, auth: access.v3, to: staged.path, progress)
         let summary = try SnapshotSummary(staged.path)
         try staged.publish()
         notices += try Self.notices(revisions) + ExcludedPrefixes.notices(forFile: backup)
         return Report(
             backup: manifest, revision: revisions.latestRevision, summary: summary, notices: notices,
-            isIncomplete: isIncomplete)
+            isDoubtful: isDoubtful)
     }
 
     /// Converts a verified backup into a snapshot without the trailing digest, for a server that is about to send it.
@@ -61,7 +70,8 @@ package enum EtcdExport {
         -> [String]
     {
         let revisions = try BackupRevisions(backup: backup)
-        try writeDatabase(revisions, to: descriptor, named: "the snapshot") { () throws(StorageError) in
+        try writeDatabase(revisions, auth: revisions.access.v3, to: descriptor, named: "the snapshot") {
+            () throws(StorageError) in
             if isCancelled() { throw .failed("the snapshot was cancelled") }
         }
         return notices(revisions)
@@ -85,14 +95,16 @@ package enum EtcdExport {
         return notices
     }
 
-    private static func write(_ revisions: BackupRevisions, to path: String, _ progress: ProgressReport?)
+    private static func write(
+        _ revisions: BackupRevisions, auth: V3AuthStore, to path: String, _ progress: ProgressReport?
+    )
         throws(StorageError)
     {
         let descriptor = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw .failed("cannot create \(path): \(FileOperations.errorText(errno))") }
         defer { close(descriptor) }
         var count: UInt64 = 0
-        try writeDatabase(revisions, to: descriptor, named: path) {
+        try writeDatabase(revisions, auth: auth, to: descriptor, named: path) {
             count += 1
             progress?("writing revisions", count, nil)
         }
@@ -104,13 +116,13 @@ package enum EtcdExport {
     }
 
     private static func writeDatabase(
-        _ revisions: BackupRevisions, to descriptor: Int32, named name: String,
+        _ revisions: BackupRevisions, auth: V3AuthStore, to descriptor: Int32, named name: String,
         beforeChange: () throws(StorageError) -> Void
     ) throws(StorageError) {
         func append(_ bytes: [UInt8]) throws(StorageError) {
             try FileOperations.writeAll(bytes[...], to: descriptor, name: name)
         }
-        var snapshot = try SnapshotWriter(auth: revisions.access.v3)
+        var snapshot = try SnapshotWriter(auth: auth)
         try revisions.forEachChange { (state, isDeletion) throws(StorageError) in
             try beforeChange()
             try append(snapshot.add(state, isDeletion: isDeletion))

@@ -26,6 +26,8 @@ package struct Replay: Sendable {
         package let skipped: [StorageError]
         /// Warnings for the operator.
         package var notices: [String] = []
+        /// What a new cluster has added to the v2 index and the v3 revision of `state`.
+        package var bump: UInt64 = 0
 
         package var start: HistoryReplay.Start { replay.start }
         package var replayed: UInt64 { replay.replayed }
@@ -39,8 +41,10 @@ package struct Replay: Sendable {
     package var to: Moment?
     /// The store whose counter `Moment.revision` means.
     package var space = KeySpace.v3
-    /// `Restore.indexBump`, used only with `to`.
+    /// These three are as in `Restore`, and are used only with `to`.
     package var indexBump: UInt64 = 0
+    package var bumpTime: Int64?
+    package var mayDropAuth: Bool = false
 
     package init(to: Moment? = nil) { self.to = to }
 
@@ -100,15 +104,16 @@ package struct Replay: Sendable {
         reader.close()
         let description =
             "replayed from member \(old.member) of cluster \(old.cluster) up to index \(replayed.state.applied.index)"
-        let options = try Restore(
-            name: member?.name, peerURLs: member?.peerURLs, token: Restore.randomToken(), indexBump: indexBump
-        )
-        .options(for: Restore.Origin(replayed.state, of: timeline, description: description))
+        var restore: Restore = Restore(
+            name: member?.name, peerURLs: member?.peerURLs, token: Restore.randomToken(), indexBump: indexBump)
+        restore.bumpTime = bumpTime
+        restore.mayDropAuth = mayDropAuth
+        let options = try restore.options(for: Restore.Origin(replayed.state, of: timeline, description: description))
         _ = try BackupFile.startCluster(in: target, from: source.directory.path, as: options)
         return Report(
             directory: name, replay: replayed, identity: options.identity,
             uncommittedTail: isOpenEnded ? source.freshness.uncommittedTail(after: applied) : nil,
-            skipped: source.unreadable + replayed.skipped, notices: notices)
+            skipped: source.unreadable + replayed.skipped, notices: notices, bump: options.indexesSkipped)
     }
 }
 

@@ -22,6 +22,11 @@ package struct Restore: Sendable {
     package var indexBump: UInt64
     /// Raises the bump as far as needed for both the v2 index and the v3 revision to reach this value.
     package var minRevision: UInt64 = 0
+    /// The time of day. If it is set, the restore chooses the bump instead of `indexBump`, and converts etcd's files
+    /// without one.
+    package var bumpTime: Int64?
+    /// Accepts a recording that lacks the users of its cluster; see `MissingUsers`.
+    package var mayDropAuth: Bool = false
     /// Compacts the v3 history, as etcd's `--mark-compacted` does. Otherwise only the revisions that the bump skips are
     /// rejected.
     package var marksCompacted = false
@@ -52,8 +57,12 @@ package struct Restore: Sendable {
         package let identity: Identity
         /// The v2 index of the new directory, including the bump.
         package let keysIndex: UInt64
+        /// What was added to the v2 index and the v3 revision.
+        package let bump: UInt64
         /// Warnings for the operator.
         package var notices: [String] = []
+        /// Whether the directory was made from a backup that may lack acknowledged writes.
+        package var isDoubtful: Bool = false
     }
 
     /// - Parameter source: An etclite backup, an etcd snapshot, or an etcd data directory.
@@ -112,11 +121,12 @@ package struct Restore: Sendable {
             throw .rejected(
                 "\(source) belongs to an etcd cluster of \(outcome.memberCount) members; importing each member's directory "
                     + "would create separate clusters. To get one cluster, copy this directory to every member and run this "
-                    + "on each: ETCDCTL_API=3 etclitectl snapshot restore COPY --data-dir NEW --name NAME "
+                    + "on each: etcliteutl restore COPY --data-dir NEW --name NAME "
                     + "--initial-advertise-peer-urls URL --initial-cluster NAME=URL,... For a single-member cluster, run: "
                     + "etcliteutl restore \(source) --data-dir \(builder.path) --single-member")
         }
         var member = self
+        member.bumpTime = nil
         member.isMembershipExplicit = isMembershipExplicit || outcome.memberCount == 1
         member.name = name ?? outcome.name
         member.peerURLs = peerURLs ?? (outcome.peerURLs.isEmpty ? nil : outcome.peerURLs)
@@ -138,11 +148,11 @@ package struct Restore: Sendable {
                 let options = try self.options(for: Origin(source))
                 let notices =
                     try ExcludedPrefixes.notices(forFile: directory.stateDatabase)
-                    + membershipNotices(votersOfSource: source.configuration.voters.count)
+                    + membershipNotices(votersOfSource: source.configuration.voters.count) + bumpNotices
                 let state = try BackupFile.startCluster(in: directory, from: file, as: options)
                 return Report(
                     directory: builder.path, backup: source, identity: options.identity, keysIndex: state.keysIndex,
-                    notices: notices)
+                    bump: options.indexesSkipped, notices: notices)
             }, beforeRename: { Failpoint.hit("restore.before-rename") })
     }
 
@@ -174,6 +184,15 @@ package struct Restore: Sendable {
         ]
     }
 
+    /// Several members cannot use the clock, so an earlier restore of this file may have had the same default.
+    private var bumpNotices: [String] {
+        guard !otherMembers.isEmpty, let clock = bumpTime.flatMap({ RevisionClock.revision(at: $0) }) else { return [] }
+        return [
+            "if a cluster has been restored from this backup before, the default bump repeats its revisions; in that case, "
+                + "restore every member with --bump-revision \(clock + TimelineEnds.bumpStep)"
+        ]
+    }
+
     /// The state from which a new cluster starts.
     struct Origin {
         /// For `Identity.origin`.
@@ -181,8 +200,9 @@ package struct Restore: Sendable {
         /// Differs between any two states that are not interchangeable.
         let fingerprint: String
         let usedIDs: [UInt64]
-        /// The lower of the v2 index and the v3 revision.
+        /// The lower and the higher of the v2 index and the v3 revision.
         let lowerCounter: UInt64
+        let higherCounter: UInt64
 
         init(_ backup: CopyManifest) {
             description =
@@ -192,6 +212,7 @@ package struct Restore: Sendable {
                 + "\(backup.applied.term)/\(backup.revision)/\(backup.keysIndex)"
             usedIDs = [backup.member.value, backup.cluster.value]
             lowerCounter = min(backup.keysIndex, UInt64(clamping: backup.revision))
+            higherCounter = max(backup.keysIndex, UInt64(clamping: backup.revision))
         }
 
         /// A replayed state. Its fingerprint does not depend on which member's files were used.
@@ -202,6 +223,7 @@ package struct Restore: Sendable {
                 + "\(state.revisions.current)/\(state.revisions.compacted)/\(state.keysIndex)"
             usedIDs = [timeline.cluster.value]
             lowerCounter = min(state.keysIndex, UInt64(clamping: state.revisions.current))
+            higherCounter = max(state.keysIndex, UInt64(clamping: state.revisions.current))
         }
     }
 
@@ -225,11 +247,19 @@ package struct Restore: Sendable {
         var options = BackupFile.RestoreOptions(
             identity: identity, members: members, indexesSkipped: bump(from: origin))
         options.marksCompacted = marksCompacted
+        options.mayDropAuth = mayDropAuth
         return options
     }
 
     private func bump(from origin: Origin) -> UInt64 {
-        max(indexBump, minRevision - min(minRevision, origin.lowerCounter))
+        guard let bumpTime else { return max(indexBump, minRevision - min(minRevision, origin.lowerCounter)) }
+        // Several members need equal bumps. A sole one gets no minimum, which would put it ahead of the clock, so that
+        // the next restore would repeat its revisions.
+        guard otherMembers.isEmpty, let clock = RevisionClock.revision(at: bumpTime), clock > origin.higherCounter
+        else {
+            return TimelineEnds.bumpStep
+        }
+        return clock - origin.lowerCounter
     }
 
     /// Returns a digest of everything that determines the initial state: the source, its contents, the options and the
@@ -255,11 +285,14 @@ package struct Restore: Sendable {
         let builder = try DirectoryBuilder(path)
         let file = builder.scratch + "/backup.db"
         var notices: [String] = []
+        var isDoubtful: Bool = false
         _ = try Backup.make(
-            of: directory, to: file, as: .intermediate, progress: progress, warn: { notices.append($0) })
+            of: directory, to: file, as: .intermediate, progress: progress, warn: { notices.append($0) },
+            onDoubt: { isDoubtful = true })
         progress?("creating \(path)", 0, nil)
         var report = try asNewMember(walDirectory).run(file, with: builder, isIntermediate: true)
         report.notices += notices
+        report.isDoubtful = isDoubtful
         return report
     }
 

@@ -48,8 +48,9 @@ package struct RestoreVerification: Sendable {
         guard remote != nil || FileOperations.isDirectory(path) else {
             guard since == nil else { throw .rejected("\(path) is not an archive; omit --since") }
             do {
-                backup = try Restore(name: nil, peerURLs: nil, token: "verify").run(path, into: scratch.path + "/data")
-                    .backup
+                var restore: Restore = Restore(name: nil, peerURLs: nil, token: "verify")
+                restore.mayDropAuth = true
+                backup = try restore.run(path, into: scratch.path + "/data").backup
             } catch {
                 guard !error.isIOFailure else {
                     throw .failed(

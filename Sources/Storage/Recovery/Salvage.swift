@@ -7,8 +7,8 @@ import StorageFiles
 
 /// Creates a new single-member cluster from what is readable in a corrupt data directory or backup.
 package struct Salvage: Sendable {
-    /// Above any revision that clients can have seen; the amount that etcd's documentation recommends for a restore.
-    package static let defaultIndexBump: UInt64 = 1_000_000_000
+    /// Above any revision that clients can have seen.
+    package static let defaultIndexBump: UInt64 = TimelineEnds.bumpStep
 
     /// The member's name and peer URLs. Nil keeps those of the corrupt member, if they are readable.
     package var name: String?
@@ -55,6 +55,7 @@ package struct Salvage: Sendable {
             name: name, peerURLs: peerURLs ?? salvaged.member?.peerURLs, token: Restore.randomToken(),
             indexBump: indexBump)
         restore.marksCompacted = true
+        restore.mayDropAuth = mayDropAuth
         let restored = try Result { () throws(StorageError) in
             try restore.run(backup, with: builder, isIntermediate: true)
         }.mapError { $0.isCorruption ? suggestingReplay($0) : $0 }.get()

@@ -44,11 +44,17 @@ package struct SavedSnapshot {
         let scratch = try ScratchDirectory(prefix: scratchParent.map { $0 + "/etclite" })
         self.path = scratch.path + "/backup.db"
         self.scratch = scratch
-        _ = try Backup.make(of: directory.path, to: self.path, as: .intermediate, warn: { notices.append($0) })
+        var isDoubtful: Bool = false
+        _ = try Backup.make(
+            of: directory.path, to: self.path, as: .intermediate, warn: { notices.append($0) },
+            onDoubt: { isDoubtful = true })
+        self.isDoubtful = isDoubtful
     }
 
     /// Warnings for the operator.
     package private(set) var notices: [String] = []
+    /// Whether the backup of a data directory may lack acknowledged writes.
+    package private(set) var isDoubtful: Bool = false
 
     /// True for a file in etcd's format that was copied from a data directory, or cut short at a page boundary.
     package var lacksDigest: Bool {

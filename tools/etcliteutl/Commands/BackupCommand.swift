@@ -15,11 +15,12 @@ struct BackupCommand: AsyncParsableCommand {
         abstract: "Back up a data directory or a running server to a single, verified SQLite file.",
         usage: "etcliteutl backup <dir> <file>\netcliteutl backup [--endpoints <url>] <file>",
         discussion: """
-            Reads a data directory, on which a server may be running. Log entries that are not known to be committed are \
-            omitted, and a note reports them.
+            Reads a data directory, on which a server may be running.
             Without a directory, downloads the backup from one member. With authentication, --user needs the role root.
             With - as the file, the backup is made and verified in TMPDIR and then written to standard output, and all messages \
             go to standard error.
+            If the member has no quorum, or has stopped with writes that are not known to be committed, the backup may lack \
+            acknowledged writes. It is then kept, but the exit status is 1.
             """
     ).withExamples("/var/lib/etclite backup.db", "--endpoints http://192.168.0.10:2379 backup.db")
 
@@ -62,8 +63,8 @@ struct BackupCommand: AsyncParsableCommand {
     private struct Outcome {
         let manifest: CopyManifest
         var omittedTail: UncommittedTail?
-        /// Whether the backup lacks committed writes that its source has.
-        var isIncomplete = false
+        /// Whether the backup may lack acknowledged writes.
+        var isDoubtful = false
     }
 
     private func make(_ file: String) async throws -> Outcome {
@@ -74,9 +75,10 @@ struct BackupCommand: AsyncParsableCommand {
 
     private func copy(to file: String) async throws -> Outcome {
         if paths.count == 1 {
-            return Outcome(
-                manifest: try await connection.downloadBackup(
-                    to: file, within: commandTimeout, progress: common.progressReporter()))
+            let (manifest, mayBeStale): (CopyManifest, Bool) = try await connection.downloadBackup(
+                to: file, within: commandTimeout, progress: common.progressReporter())
+            if mayBeStale { Output.note(Backup.staleNotice) }
+            return Outcome(manifest: manifest, isDoubtful: mayBeStale)
         }
         if treeOnly {
             let manifest = try Backup.make(ofStateIn: paths[0], to: file, progress: common.progressReporter())
@@ -84,13 +86,13 @@ struct BackupCommand: AsyncParsableCommand {
             return Outcome(manifest: manifest)
         }
         var omittedTail: UncommittedTail?
-        var isIncomplete = false
+        var isDoubtful = false
         let manifest = try Remedy.suggesting(for: paths[0]) {
             try Backup.make(
                 of: paths[0], to: file, progress: common.progressReporter(), onOmittedTail: { omittedTail = $0 },
-                warn: Output.note, onIncomplete: { isIncomplete = true })
+                warn: Output.note, onDoubt: { isDoubtful = true })
         }
-        return Outcome(manifest: manifest, omittedTail: omittedTail, isIncomplete: isIncomplete)
+        return Outcome(manifest: manifest, omittedTail: omittedTail, isDoubtful: isDoubtful)
     }
 
     func run() async throws {
@@ -103,7 +105,7 @@ struct BackupCommand: AsyncParsableCommand {
         } else {
             Output.print(table: outcome.manifest.rows(file: file) + [("size", sizeText(bytes))])
         }
-        if outcome.isIncomplete { throw ExitCode(1) }
+        if outcome.isDoubtful { throw Backup.doubt(about: file == StandardStreams.name ? "the backup" : file) }
     }
 }
 

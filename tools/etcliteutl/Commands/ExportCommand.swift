@@ -9,7 +9,7 @@ struct ExportCommand: ParsableCommand {
         discussion: """
             The source is a backup or a data directory, on which a server may be running. Revisions, leases, users, \
             roles and the authentication switch are preserved. Nothing of the v2 API is exported, because etcd snapshots cannot \
-            hold it.
+            hold it. As with backup, a snapshot that may lack acknowledged writes is kept, but the exit status is 1.
             """
     ).withExamples("/var/lib/etclite snapshot.db", "backup.db snapshot.db")
 
@@ -19,10 +19,12 @@ struct ExportCommand: ParsableCommand {
     @Argument(help: ArgumentHelp("The snapshot file to create.", valueName: "file"))
     var file: String
 
+    @OptionGroup var auth: AuthOptions
     @OptionGroup var common: CommonOptions
 
     func run() throws {
-        let report = try EtcdExport.run(source, to: file, progress: common.progressReporter())
+        let report = try EtcdExport.run(
+            source, to: file, mayDropAuth: auth.withoutAuth, progress: common.progressReporter())
         for notice in report.notices { Output.note(notice) }
         let summary = report.summary
         if common.json {
@@ -37,6 +39,6 @@ struct ExportCommand: ParsableCommand {
                 ("hash", String(summary.hash, radix: 16)), ("size", sizeText(summary.bytes)),
             ])
         }
-        if report.isIncomplete { throw ExitCode(1) }
+        if report.isDoubtful { throw Backup.doubt(about: file) }
     }
 }

@@ -31,19 +31,23 @@ struct ReplayCommand: ParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "With --to, add this to the v3 revision and the v2 index, as restore does.", valueName: "amount"))
-    var bumpRevision: UInt64 = 0
+            "With --to, add this to the v3 revision and the v2 index. The default is that of restoring a backup.",
+            valueName: "amount"))
+    var bumpRevision: UInt64?
 
+    @OptionGroup var auth: AuthOptions
     @OptionGroup var common: CommonOptions
 
     func validate() throws {
-        guard until.to != nil || bumpRevision == 0 else { throw ValidationError("--bump-revision requires --to") }
+        guard until.to != nil || bumpRevision ?? 0 == 0 else { throw ValidationError("--bump-revision requires --to") }
     }
 
     func run() throws {
         var replay = Replay(to: until.to)
         replay.space = until.space
-        replay.indexBump = bumpRevision
+        replay.indexBump = bumpRevision ?? 0
+        replay.bumpTime = bumpRevision == nil ? timeOfDay : nil
+        replay.mayDropAuth = auth.withoutAuth
         let report = try Remedy.suggesting(for: directory) {
             try replay.run(directory, into: into, progress: common.progressReporter())
         }
@@ -53,13 +57,13 @@ struct ReplayCommand: ParsableCommand {
             let json: JSONValue = [
                 "directory": report.directory, "memberID": "\(report.identity.member)",
                 "clusterID": "\(report.identity.cluster)",
-                "revision": report.state.revisions.current, "v2Index": report.state.keysIndex,
+                "revision": report.state.revisions.current, "v2Index": report.state.keysIndex, "bump": report.bump,
                 "sameAsSource": report.isSameAsSource, "uncommittedEntries": report.uncommittedTail?.count ?? 0,
             ]
             return Output.print(json: json.adding(report.replay.json))
         }
         let ids = replay.to == nil ? "" : " (new)"
-        let bump = bumpRevision == 0 ? "" : ", plus \(bumpRevision)"
+        let bump = report.bump == 0 ? "" : ", plus \(report.bump)"
         let state = report.state
         Output.print(table: [
             ("replayed", report.directory), ("member", "\(report.identity.member)\(ids)"),

@@ -23,9 +23,8 @@ struct RestoreCommand: ParsableCommand {
             and the authentication switch are kept.
             With --archive, the state at any moment is rebuilt from a server's --archive-dir. The command first prints what \
             clients will see. Without --to it restores the last archived entry, or fails if a gap or a corrupt file prevents that.
-            Keys, indexes, terms and the v3 revisions continue from the source. The v2 events are dropped, so v2 watchers of \
-            the old cluster get error 401 (event index cleared). A bump makes v3 clients that have seen later revisions get \
-            "compacted" and list again, instead of missing changes.
+            The v2 events are dropped, so v2 watchers of the old cluster get error 401 (event index cleared). The revision \
+            and the v2 index are bumped, so that v3 clients that have seen later revisions get "compacted" and list again.
             For several members, run the command on each, with the same source, --to, --initial-cluster and token.
             """
     ).withExamples("backup.db --data-dir new.etcd", "--archive /mnt/archive --to @567 --data-dir new.etcd")
@@ -83,14 +82,16 @@ struct RestoreCommand: ParsableCommand {
         name: .customLong("bump-revision"),
         help: ArgumentHelp(
             """
-            Add this to the v3 revision and the v2 index, for when clients have seen higher values than the source has. Defaults \
-            to 0, and with --archive to a multiple of 1000000000 that leads well past the whole archive.
+            Add this to the v3 revision and the v2 index, because clients may have seen higher values than the source has. By \
+            default, a sole member takes the amount from the clock, and several members add 1000000000. With --archive, it is a \
+            multiple of 1000000000 that leads well past the whole archive, and for etcd's files it is 0.
             """, valueName: "amount"))
     var bump: UInt64?
 
     @Flag(help: "Compact the v3 revisions, so that all v3 watchers of the old cluster must list again.")
     var markCompacted = false
 
+    @OptionGroup var auth: AuthOptions
     @OptionGroup var common: CommonOptions
 
     func validate() throws {
@@ -111,6 +112,8 @@ struct RestoreCommand: ParsableCommand {
         var member = Restore(
             name: initialCluster == nil ? name : name ?? "default", peerURLs: members.peerURLs,
             otherMembers: members.otherMembers, token: token, indexBump: bump ?? 0)
+        member.bumpTime = bump == nil && file != nil ? timeOfDay : nil
+        member.mayDropAuth = auth.withoutAuth
         member.skipsDigest = skipHashCheck
         member.marksCompacted = markCompacted
         member.isMembershipExplicit = singleMember || initialCluster != nil
@@ -126,11 +129,12 @@ struct RestoreCommand: ParsableCommand {
             return try member().run(file, with: builder)
         }
         for notice in report.notices { Output.note(notice) }
+        let revision: Int64 = report.backup.revision + Int64(clamping: report.bump)
         if common.json {
             let backup = report.backup
             let contents: JSONValue = [
                 "appliedIndex": backup.applied.index.value, "appliedTerm": backup.applied.term.value,
-                "v2Index": report.keysIndex,
+                "v2Index": report.keysIndex, "revision": revision, "bump": report.bump,
                 "nodes": backup.nodes, "keys": backup.keys, "stateHash": backup.stateHash,
             ]
             return Output.print(json: report.identity.json(directory: report.directory).adding(contents))
@@ -138,7 +142,9 @@ struct RestoreCommand: ParsableCommand {
         Output.print(table: [
             ("restored", report.directory), ("member", report.identity.member.description),
             ("cluster", report.identity.cluster.description), ("origin", report.identity.origin),
-            ("applied", "\(report.backup.applied.index)"), ("v2 index", "\(report.keysIndex)"),
+            ("applied", "\(report.backup.applied.index)"),
+            ("revision", "\(report.backup.revision)" + (report.bump == 0 ? "" : ", bumped to \(revision)")),
+            ("v2 index", "\(report.keysIndex)"),
             ("v2 keys", count(report.backup.nodes, "node")), ("v3 keys", "\(report.backup.keys)"),
             ("state hash", report.backup.stateHash),
         ])
@@ -152,6 +158,10 @@ struct RestoreCommand: ParsableCommand {
         let source = ArchiveSource(try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
         // For several members the latest timeline is no default, because it changes when the first of them starts.
         // Nor is it for an earlier moment, at which another timeline may have been the cluster's.
+        var timeline: String? = timeline
+        if timeline == nil, case .time(let time)? = until.to, until.to != .latest {
+            timeline = try Archive.require(archive, source: source).timeline(at: time)?.description
+        }
         let plan = try ArchiveRestore(
             archive, source: source, timeline: timeline, takesLatest: until.to == nil && member.otherMembers.isEmpty,
             to: until.to, in: until.space, bump: bump)

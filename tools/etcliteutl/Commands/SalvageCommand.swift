@@ -39,7 +39,7 @@ struct SalvageCommand: ParsableCommand {
             "Add this to the v3 revision and the v2 index, so that clients read the keys again.", valueName: "amount"))
     var bump = Salvage.defaultIndexBump
 
-    @Flag(help: "If the root user is unreadable, turn authentication off instead of failing.")
+    @Flag(help: "If the root user is unreadable or was not recorded, turn authentication off instead of failing.")
     var withoutAuth = false
 
     @OptionGroup var common: CommonOptions

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Discovery
+import FoundationEssentials
 import Glibc
 import ProcessSupport
 import Recovery
@@ -33,6 +34,18 @@ struct CommonOptions: ParsableArguments {
         return ProgressPrinter.report
     }
 }
+
+/// The option of the commands that make a cluster, or a snapshot for one, from what may be a recording.
+struct AuthOptions: ParsableArguments {
+    @Flag(
+        help:
+            "Accept that the result is open to everyone, if the source had authentication but its users cannot be kept."
+    )
+    var withoutAuth: Bool = false
+}
+
+/// Nanoseconds since 1970 UTC.
+var timeOfDay: Int64 { Int64(Date().timeIntervalSince1970 * 1e9) }
 
 extension RestoredMembership {
     /// Like `init`, but throws a usage error.

@@ -72,7 +72,7 @@ struct ConnectionOptions: ParsableArguments {
 
     /// Downloads an online backup from `GET /etclite/backup`, streams it to a file, and verifies it.
     func downloadBackup(to path: String, within timeout: Duration?, progress: @escaping ProgressReport) async throws
-        -> CopyManifest
+        -> (manifest: CopyManifest, mayBeStale: Bool)
     {
         let urls = try urls()
         guard urls.count == 1 else {
@@ -87,9 +87,12 @@ struct ConnectionOptions: ParsableArguments {
         request.deadlines.total = timeout
         let incoming = try IncomingBackup(to: path)
         do {
-            let stateHash = try await receive(request, into: incoming, progress)
+            let headers: HTTPClientHeaders = try await receive(request, into: incoming, progress)
             progress("verifying the backup", 0, nil)
-            return try incoming.finish(stateHash: stateHash)
+            return (
+                try incoming.finish(stateHash: headers["X-Etclite-State-Hash"]),
+                headers["X-Etclite-May-Be-Stale"] != nil
+            )
         } catch {
             if let error = error as? StorageError { throw error }
             throw StorageError.failed("\(url.hostHeader): \(url.explain(error))")
@@ -97,7 +100,7 @@ struct ConnectionOptions: ParsableArguments {
     }
 
     private func receive(_ request: HTTPClientRequest, into incoming: IncomingBackup, _ progress: ProgressReport)
-        async throws -> String?
+        async throws -> HTTPClientHeaders
     {
         let client = HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next(), tls: try .forClient(tls()))
         return try await client.withResponse(to: request) { head, body in
@@ -114,7 +117,6 @@ struct ConnectionOptions: ParsableArguments {
                     "\(request.url.hostHeader): the server returned \(head.status) \(head.reason): \(String(decoding: reason, as: UTF8.self))\(advice)"
                 )
             }
-            if head.headers["X-Etclite-May-Be-Stale"] != nil { Output.note(IncomingBackup.staleNotice) }
             let expected = head.headers["Content-Length"].flatMap { UInt64($0) }
             var received: UInt64 = 0
             for try await chunk in body {
@@ -122,7 +124,7 @@ struct ConnectionOptions: ParsableArguments {
                 received += UInt64(chunk.count)
                 progress("bytes received", received, expected)
             }
-            return head.headers["X-Etclite-State-Hash"]
+            return head.headers
         }
     }
 }

@@ -81,6 +81,7 @@ final class ReplicaLinks {
         let new = ReplicaView(of: service, number: view.number + 1)
         if new.authVersion != view.authVersion || new.status.leader != view.status.leader { mustWakeAll = true }
         if new.reads.rejection != view.reads.rejection { mustWakeAll = true }
+        service.signal.hasNoLeader = new.status.leader == 0
         view = new
         published.publish(new)
     }

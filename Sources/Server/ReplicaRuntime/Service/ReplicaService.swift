@@ -17,6 +17,8 @@ package final class ReplicaService: @unchecked Sendable {
     let files: DirectoryFiles
     let queues: WorkerQueues
     let network: PeerConnections
+    /// Tells a backup of the directory whether the member has a leader.
+    let signal: FlushSignal
     /// Nil until the first connection loop is linked.
     private var links: ReplicaLinks?
     /// See `ArchiverStatus.flagsOutlook`.
@@ -30,6 +32,8 @@ package final class ReplicaService: @unchecked Sendable {
         self.files = files
         self.queues = queues
         self.network = network
+        signal = FlushSignal(files.directory)
+        signal.hasNoLeader = true
     }
 
     /// Opens and checks a data directory that has a Raft log, and starts the replica on `loop`.

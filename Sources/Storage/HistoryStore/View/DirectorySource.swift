@@ -17,6 +17,8 @@ package struct DirectorySource {
     /// Nil if the state database is missing or unreadable.
     package let stored: StoredState?
     package let freshness: Freshness
+    /// Whether a running member has failed to commit, in time, the entries that its log had at first.
+    package private(set) var isStalled: Bool = false
 
     /// Limits the wait to three seconds, because a member without a quorum never catches up.
     private static let maxPolls = 30
@@ -39,6 +41,14 @@ package struct DirectorySource {
             source = DirectorySource(directory, isResponsive: isResponsive)
         }
         self = source
+        isStalled = source.freshness.committed < lastIndex && directory.lockHolder != .unlocked
+    }
+
+    /// Waits for an election, if the running member knows no leader. Returns false if it still knows none.
+    package static func awaitLeader(of directory: DataDirectory) -> Bool {
+        let signal: FlushSignal = FlushSignal(directory)
+        for _ in 0..<maxPolls where signal.isMemberLeaderless { usleep(pollMicroseconds) }
+        return !signal.isMemberLeaderless
     }
 
     private init(_ directory: DataDirectory, isResponsive: Bool) {

@@ -1,3 +1,4 @@
+import Auth
 import Glibc
 import Members
 import Raft
@@ -157,6 +158,8 @@ package enum BackupFile {
         package var indexesSkipped: UInt64
         /// Compacts the v3 history up to the new revision.
         package var marksCompacted = false
+        /// Accepts a recording that lacks the users of its cluster; see `MissingUsers`.
+        package var mayDropAuth: Bool = false
         /// Replaces the cluster version of the backup.
         package var clusterVersion: String?
         /// The lowest term in which the member may start.
@@ -191,7 +194,9 @@ package enum BackupFile {
     {
         let reader = try StateReader(path: directory.stateDatabase, as: .immutable)
         let old = try reader.state()
+        let oldAccess: AuthStores = try reader.access()
         reader.close()
+        let newAccess: AuthStores = try MissingUsers.accept(oldAccess, mayDropAuth: options.mayDropAuth)
         let (keysIndex, isTooHigh) = old.keysIndex.addingReportingOverflow(options.indexesSkipped)
         // The index is stored in 63 bits and needs headroom to grow.
         guard !isTooHigh, keysIndex < UInt64(Int64.max) / 2, old.applied.index.value < UInt64(Int64.max) / 2,
@@ -214,6 +219,7 @@ package enum BackupFile {
         let store = try StateWriter(directory.stateDatabase, maxV2Events: StateReader.defaultMaxV2Events)
         var buffer = WriteBuffer()
         buffer.members = options.members.sorted { $0.id < $1.id }
+        if newAccess != oldAccess { buffer.access = newAccess }
         buffer.state = store.state
         buffer.state.revisions.skip(Int64(options.indexesSkipped))
         if options.marksCompacted { buffer.state.revisions.compacted = buffer.state.revisions.current }

@@ -1,13 +1,14 @@
 import Glibc
 
-/// Lets a command ask the process that runs on a data directory to write what it has buffered.
+/// Lets a command ask the process that runs on a data directory to write what it has buffered, and see whether it has
+/// a leader.
 ///
 /// Each side signals by a shared lock on one byte of `member/`. That needs neither write permission nor disk space,
 /// works between containers, and ends with its process. Where the file system has no such locks, nothing is signalled.
 /// Confined to one thread.
 package final class FlushSignal {
     private enum Byte: Int {
-        case unlogged, requested
+        case unlogged, requested, leaderless
     }
 
     private let descriptor: Int32
@@ -33,7 +34,14 @@ package final class FlushSignal {
         didSet { if hasUnloggedChanges != oldValue { hold(.unlogged, hasUnloggedChanges) } }
     }
 
+    /// Set by a member while it knows no leader. It may then lack writes that the others have acknowledged.
+    package var hasNoLeader: Bool = false {
+        didSet { if hasNoLeader != oldValue { hold(.leaderless, hasNoLeader) } }
+    }
+
     // MARK: For a command
+
+    package var isMemberLeaderless: Bool { isHeldElsewhere(.leaderless) }
 
     package func setRequested(_ isRequested: Bool) { hold(.requested, isRequested) }
 

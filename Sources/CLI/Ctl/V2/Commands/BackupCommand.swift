@@ -34,6 +34,7 @@ enum BackupCommand {
         invocation.console.errorLine(
             "backed up member \(backup.member) of cluster \(backup.cluster) at index \(backup.applied.index) to \(target), "
                 + "as member \(report.identity.member) of cluster \(report.identity.cluster)")
+        if report.isDoubtful { throw Backup.doubt(about: target) }
     }
 
     /// Downloads from the first reachable endpoint. There is no timeout, because the duration is unpredictable.
@@ -42,15 +43,14 @@ enum BackupCommand {
     {
         let client = try await invocation.connect(syncs: false)
         ProgressPrinter.report("waiting for the server's copy")
-        return try await Restore.backUp(into: target, walDirectory: walDirectory) { incoming in
+        var mayBeStale: Bool = false
+        var report: Restore.Report = try await Restore.backUp(into: target, walDirectory: walDirectory) { incoming in
             try await client.withStreamedResponse(to: "/etclite/backup") { head, body in
                 guard head.status == 200 else {
                     throw CommandError(
                         lines: "backup request failed: the server returned \(head.status) \(head.reason)")
                 }
-                if head.headers["X-Etclite-May-Be-Stale"] != nil {
-                    invocation.console.errorLine("note: \(IncomingBackup.staleNotice)")
-                }
+                mayBeStale = head.headers["X-Etclite-May-Be-Stale"] != nil
                 var received: UInt64 = 0
                 for try await chunk in body {
                     try chunk.withUnsafeBytes(incoming.append)
@@ -61,5 +61,8 @@ enum BackupCommand {
                 return head.headers["X-Etclite-State-Hash"]
             }
         }
+        if mayBeStale { report.notices.append(Backup.staleNotice) }
+        report.isDoubtful = mayBeStale
+        return report
     }
 }

@@ -23,8 +23,8 @@ extension V3 {
             let options = invocation.options
             Allocator.returnLargeBlocks()
             Allocator.keepSparePages()
+            let target = SnapshotSink(path)
             do {
-                let target = SnapshotSink(path)
                 var remainingBytes: UInt64? = nil
                 var received: UInt64 = 0
                 invocation.console.startProgress("waiting for the server's copy")
@@ -33,7 +33,8 @@ extension V3 {
                 ) {
                     chunk in
                     if received == 0, chunk.mayBeStale {
-                        invocation.console.errorLine("note: \(IncomingBackup.staleNotice)")
+                        invocation.console.errorLine("note: \(Backup.staleNotice)")
+                        target.markDoubtful()
                     }
                     try chunk.blob.withUnsafeBytes(target.append)
                     remainingBytes = chunk.remainingBytes
@@ -49,6 +50,7 @@ extension V3 {
             } catch let error as StorageError {
                 throw saveError(error.commandMessage)
             }
+            if target.isDoubtful { throw Backup.doubt(about: target.path) }
             invocation.console.line("Snapshot saved at \(path)")
         }
 
@@ -60,13 +62,25 @@ extension V3 {
 
         /// Writes the downloaded snapshot. An incomplete download never gets the final name.
         private final class SnapshotSink {
-            private let path: String
+            private(set) var path: String
+            private(set) var isDoubtful: Bool = false
             /// The first bytes, until there are enough to tell the format.
             private var buffered: [UInt8] = []
             private var backup: IncomingBackup?
             private var etcdSnapshot: StagedFile?
 
             init(_ path: String) { self.path = path }
+
+            /// Chooses a name that no file has, because the one at `path` may have the writes that this snapshot lacks.
+            func markDoubtful() {
+                isDoubtful = true
+                let requested: String = path
+                var number: Int = 0
+                while FileOperations.kind(path) != nil {
+                    number += 1
+                    path = "\(requested).doubtful-\(number)"
+                }
+            }
 
             func append(_ bytes: UnsafeRawBufferPointer) throws {
                 guard backup == nil, etcdSnapshot == nil else { return try store(bytes) }
@@ -79,9 +93,9 @@ extension V3 {
             /// As in etcdctl, an existing file is replaced, but only once the new one is complete.
             private func create() throws {
                 if buffered.starts(with: sqliteMagic) {
-                    backup = try IncomingBackup(to: path, isReplacing: true)
+                    backup = try IncomingBackup(to: path, isReplacing: !isDoubtful)
                 } else {
-                    etcdSnapshot = try StagedFile(for: path, isReplacing: true)
+                    etcdSnapshot = try StagedFile(for: path, isReplacing: !isDoubtful)
                     try etcdSnapshot?.create()
                 }
             }
@@ -183,6 +197,7 @@ extension V3 {
             invocation.console.errorLine(
                 "added member \(report.identity.member) [\(urls.joined(separator: " "))] to cluster \(report.identity.cluster)"
             )
+            if snapshot.isDoubtful { throw Backup.doubt(about: directory) }
         }
     }
 }
