@@ -62,11 +62,11 @@ struct FreshnessTests {
     }
 
     @Test(arguments: [5, 7] as [Int])
-    func backupIsIncompleteOnlyIfTheHistoryIsAheadOfTheLog(logEnd: Int) throws {
+    func backupIsDoubtfulOnlyIfTheHistoryIsAheadOfTheLog(logEnd: Int) throws {
         let path = try member(logEnd: logEnd, history: payloads)
-        var isIncomplete = false
-        _ = try Backup.make(of: path, to: scratch("backup"), onIncomplete: { isIncomplete = true })
-        #expect(isIncomplete == (logEnd == 5))
+        var isDoubtful = false
+        _ = try Backup.make(of: path, to: scratch("backup"), onDoubt: { isDoubtful = true })
+        #expect(isDoubtful == (logEnd == 5))
     }
 
     @Test func viewWithACatalogDoesNotOpenClosedSegmentsAgain() throws {
