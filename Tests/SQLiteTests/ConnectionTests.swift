@@ -35,6 +35,14 @@ struct ConnectionTests {
         #expect(try count() == 3)
     }
 
+    @Test(arguments: [ConnectionProfile.scratch, .builder])
+    func privateFileHasNoJournalButIsDefended(profile: ConnectionProfile) throws {
+        let file = try Connection(directory.file("private.db"), as: profile)
+        try file.execute("CREATE TABLE t(a); BEGIN; INSERT INTO t VALUES (1)")
+        #expect(!Files.exists(directory.file("private.db-journal")))
+        #expect(throws: StorageError.self) { try file.execute("PRAGMA writable_schema=ON; DELETE FROM sqlite_schema") }
+    }
+
     @Test("An error names the file, the statement and the constraint")
     func errorNamesFileStatementAndConstraint() throws {
         try insert(1)

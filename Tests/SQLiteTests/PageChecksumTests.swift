@@ -42,6 +42,19 @@ struct PageChecksumTests {
         }
     }
 
+    @Test func fileWithSmallPagesGrowsWithoutLosingOne() throws {
+        let small = directory.file("small.db")
+        try Connection.execute("PRAGMA page_size=1024; CREATE TABLE t(value)", in: small, as: .segmentWriter)
+        let writer = try Connection(small, as: .stateWriter)
+        #expect(try writer.pageBytes() == 1024 && writer.hasPageChecksums)
+        for _ in 0..<12 {
+            try writer.execute("INSERT INTO t VALUES (randomblob(900))")
+            try writer.checkpoint(.truncate)
+        }
+        writer.close()
+        #expect(try Connection(small, as: .reader).text("PRAGMA integrity_check") == "ok")
+    }
+
     @Test("An intact file is read")
     func intactFileIsRead() throws {
         let (rows, error) = try readModifiedCopy { _ in }

@@ -4,12 +4,17 @@
 /* Binds a static empty string, which SQLite need not copy. */
 static inline int etclite_sqlite_bind_empty_text(sqlite3_stmt *statement, int position) { return sqlite3_bind_text(statement, position, "", 0, SQLITE_STATIC); }
 
-/* Forbids statements that could corrupt the file, such as writes to the schema table or shadow tables. Triggers are disabled, so
-   one in a malicious file cannot run during a migration, before the schema is compared (sqlite.org/security.html). */
-static inline int etclite_sqlite_defensive(sqlite3 *db) {
+/* Disables triggers, so that one in a malicious file cannot run during a migration, before the schema is compared
+   (sqlite.org/security.html). */
+static inline int etclite_sqlite_distrust_schema(sqlite3 *db) {
     sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_TRIGGER, 0, (int *)0);
     sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, 0, (int *)0);
-    sqlite3_db_config(db, SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0, (int *)0);
+    return sqlite3_db_config(db, SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0, (int *)0);
+}
+
+/* Forbids statements that could corrupt the file, such as writes to the schema table or shadow tables. `PRAGMA journal_mode=OFF` is
+   then ignored without an error. */
+static inline int etclite_sqlite_defensive(sqlite3 *db) {
     return sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 1, (int *)0);
 }
 

@@ -91,8 +91,10 @@ static void grow(vfs_file *file, sqlite3_int64 size) {
     static const unsigned char zeros[4096];
     sqlite3_int64 now = 0;
     const sqlite3_io_methods *real = file->real->pMethods;
-    if (real->xFileSize(file->real, &now) == SQLITE_OK && now < size && size >= (sqlite3_int64)sizeof zeros)
-        (void)real->xWrite(file->real, zeros, sizeof zeros, size - (sqlite3_int64)sizeof zeros);
+    if (real->xFileSize(file->real, &now) != SQLITE_OK || now >= size) return;
+    /* With smaller pages, the file may grow by less than the zeros. */
+    int amount = size - now < (sqlite3_int64)sizeof zeros ? (int)(size - now) : (int)sizeof zeros;
+    (void)real->xWrite(file->real, zeros, amount, size - amount);
 }
 static int file_control(sqlite3_file *base, int operation, void *argument) {
     if (operation == SQLITE_FCNTL_SIZE_HINT && FILE_OF(base)->page_bytes != 0) grow(FILE_OF(base), *(sqlite3_int64 *)argument);

@@ -32,8 +32,7 @@ package final class HistoryExport {
         try staged.create()
         try staged.endAppending()
         connection = try Connection(staged.path, as: .scratch, copyOf: path)
-        // A defensive connection cannot turn its journal off, and a file of it would outlive an interruption.
-        try connection.execute("PRAGMA journal_mode=MEMORY; BEGIN; " + Self.schema)
+        try connection.execute("BEGIN; " + Self.schema)
         insert = try connection.prepare("INSERT INTO history VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")
     }
 

@@ -40,7 +40,7 @@ package final class Connection {
         sqlite3_extended_result_codes(handle, 1)
         sqlite3_busy_timeout(handle, profile.busyTimeoutMilliseconds)
         // A malicious file must not be able to run code through its schema.
-        _ = etclite_sqlite_defensive(handle)
+        _ = etclite_sqlite_distrust_schema(handle)
         if !profile.opensReadOnly { _ = etclite_sqlite_persist_wal(handle) }
         if profile == .durableWriter || profile == .stateWriter { etclite_wal_keep_locks(handle, 1) }
         if profile == .stateWriter || profile == .segmentWriter { _ = etclite_sqlite_reserve_page_checksum(handle) }
@@ -52,6 +52,8 @@ package final class Connection {
                 if pragma == ConnectionProfile.incrementalVacuumPragma, try pageCount() > 0 { continue }
                 try execute(pragma)
             }
+            // Only now, because a defensive connection cannot turn its journal off.
+            _ = etclite_sqlite_defensive(handle)
             if !isReadOnly, sqlite3_db_readonly(handle, "main") == 1 { throw readOnlyHeaderError(nil) }
             // A newly created file has no WAL yet, so this has no effect on it.
             if profile == .durableWriter { etclite_wal_coalesce(handle) }

@@ -16,7 +16,8 @@ package enum ConnectionProfile: Sendable {
     case copier
     /// Read-only, for a file that has no writer and no WAL: a backup, or a directory on read-only media.
     case immutable
-    /// For a new, private file: no journal and no fsync. The caller syncs the file when it is complete.
+    /// For a new, private file: no journal and no fsync. The caller syncs the file when it is complete, and discards
+    /// it after an error, because nothing can be rolled back.
     case scratch
     /// Like `scratch`, for a state database that receives many transactions.
     case builder
@@ -28,6 +29,10 @@ package enum ConnectionProfile: Sendable {
 
     /// Takes effect only on a file without tables; later it requires a `VACUUM`.
     package static let incrementalVacuumPragma = "PRAGMA auto_vacuum=INCREMENTAL"
+
+    /// The library's default depends on its build, but salvage and the sizes of the WAL rely on this one. It has no
+    /// effect on a file that has pages.
+    private static let pageSizePragma = "PRAGMA page_size=4096"
 
     /// Sizes the cache of `stateWriter` for a transaction's dirty pages and the clean ones that lead to them.
     ///
@@ -74,7 +79,8 @@ package enum ConnectionProfile: Sendable {
             // The cache holds the pages of a whole write buffer, which would otherwise be freed and reallocated for
             // each flush. It is emptied when the member is idle.
             return common + [
-                ConnectionProfile.incrementalVacuumPragma, "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=WAL",
+                ConnectionProfile.pageSizePragma, ConnectionProfile.incrementalVacuumPragma, "PRAGMA secure_delete=OFF",
+                "PRAGMA journal_mode=WAL",
                 "PRAGMA synchronous=NORMAL", "PRAGMA wal_autocheckpoint=0",
                 "PRAGMA journal_size_limit=67108864", ConnectionProfile.stateCachePragma(dirtyBytes: 0),
             ]
@@ -83,7 +89,8 @@ package enum ConnectionProfile: Sendable {
             // twice. The journal keeps its size, because changing that makes the file system write its own journal too.
             // A page is never touched again once it is full, so a small cache suffices.
             return common + [
-                "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=PERSIST", "PRAGMA synchronous=FULL",
+                ConnectionProfile.pageSizePragma, "PRAGMA secure_delete=OFF", "PRAGMA journal_mode=PERSIST",
+                "PRAGMA synchronous=FULL",
                 "PRAGMA cache_size=-500",
             ]
         case .reader: return common + ["PRAGMA query_only=ON", "PRAGMA cache_size=-\(CacheScale.scale(5000))"]
@@ -94,7 +101,8 @@ package enum ConnectionProfile: Sendable {
         case .immutable: return common + ["PRAGMA query_only=ON"]
         case .scratch:
             return common + [
-                "PRAGMA journal_mode=OFF", "PRAGMA synchronous=OFF", "PRAGMA cache_size=-\(CacheScale.scale(16000))",
+                ConnectionProfile.pageSizePragma, "PRAGMA journal_mode=OFF", "PRAGMA synchronous=OFF",
+                "PRAGMA cache_size=-\(CacheScale.scale(16000))",
             ]
         case .overlay:
             // SECURE_DELETE would write every page of a dropped table.

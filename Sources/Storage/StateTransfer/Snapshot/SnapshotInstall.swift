@@ -21,8 +21,9 @@ package enum SnapshotInstall {
         let staged = directory.incomingStateDatabase
         precondition(path != staged, "install: the removal of leftovers must not remove the snapshot")
         for suffix in FileOperations.databaseSuffixes { try FileOperations.remove(staged + suffix) }
-        // The table is already gone if a full disk interrupted an earlier attempt.
-        try Connection.execute("DROP TABLE IF EXISTS backup", in: path, as: .scratch)
+        // The table is already gone if a full disk interrupted an earlier attempt. If the disk fills now, the
+        // journal keeps the file intact for the next one.
+        try Connection.execute("PRAGMA journal_mode=MEMORY; DROP TABLE IF EXISTS backup", in: path, as: .scratch)
         FileOperations.copyPermissions(from: directory.stateDatabase, to: path)
         try FileOperations.synchronize(path)
         try FileOperations.rename(path, to: staged)
