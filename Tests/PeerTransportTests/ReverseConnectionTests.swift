@@ -100,14 +100,30 @@ struct ReverseConnectionTests {
     }
 
     @Test(arguments: [("http", false), ("https", true), ("https", false)])
-    func memberThatRequiresCertificatesOffersOnlyToAVerifiedServer(scheme: String, trustsAnyServer: Bool) throws {
+    func memberThatRequiresCertificatesOffersOnlyToAVerifiedOrAPlainMember(scheme: String, trustsAnyServer: Bool) throws
+    {
         var settings = TLSSettings()
         settings.requiresCertificate = true
         settings.trustsAnyServer = trustsAnyServer
         let one = try TestMember(1, tls: TLSPolicy(settings))
         try one.setPeers([(id, ["\(scheme)://127.0.0.1:1"])])
         try one.onLoop { $0.links.peers[id]?.offer(.reverseMessages) }
-        #expect(try one.onLoop { $0.links.peers[id]?.offers.count } == (scheme == "https" && !trustsAnyServer ? 1 : 0))
+        #expect(try one.onLoop { $0.links.peers[id]?.offers.count } == (trustsAnyServer ? 0 : 1))
+    }
+
+    @Test func memberThatRequiresCertificatesOffersNothingToAPlainURLThatIsOnlyAnnounced() throws {
+        var settings = TLSSettings()
+        settings.requiresCertificate = true
+        let one = try TestMember(1, tls: TLSPolicy(settings))
+        try one.setPeers([(id, [refusingURL])])
+        let offers = try one.onLoop { state -> Int? in
+            guard let link = state.links.peers[id] else { return nil }
+            link.announcedURLs = link.memberURLs
+            link.memberURLs = []
+            link.offer(.reverseMessages)
+            return link.offers.count
+        }
+        #expect(offers == 0)
     }
 
     @Test func offerOfAnotherClusterOrOfARemovedMemberIsDeclined() throws {

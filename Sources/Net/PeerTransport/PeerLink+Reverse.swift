@@ -36,10 +36,13 @@ extension PeerLink {
     /// the timeout of the peer's snapshot.
     func offer(_ purpose: Handshake.Purpose) {
         guard offers[purpose]?.isHandshaking != true, let url = open?.url ?? urls.randomElement() else { return }
-        // The other end will be trusted as if it had passed the checks of the peer port.
+        // The other end will be trusted as if it had passed the checks of the peer port. A plain URL in the membership
+        // is the operator's word that this peer has no certificate, as while TLS is turned on or off, and the member
+        // already sends it everything in plain text.
         let tls = links.tls.settings
         let isVerified = url.isEncrypted && !tls.trustsAnyServer
-        if links.limits.isPortEncrypted, tls.verifiesClientCertificate, !isVerified { return }
+        let isRecordedAsPlain = !url.isEncrypted && memberURLs.contains(url)
+        if links.limits.isPortEncrypted, tls.verifiesClientCertificate, !isVerified, !isRecordedAsPlain { return }
         let connection = AcceptedConnection(links: links, expecting: member)
         offers[purpose] = connection
         let handshake = Handshake(purpose, from: links.identity, to: member)

@@ -52,6 +52,33 @@ struct ClusterEncryptionTests {
         for member in members { try member.stop() }
     }
 
+    @Test func peerTLSIsTurnedOnAndOffOneMemberAtATime() throws {
+        try authority.issue("peer", hosts: ["127.0.0.1"]).write(to: testDir("."), as: "peer")
+        try Files.write(Array(authority.certificate.utf8), to: testDir("ca.pem"))
+        let tls = [
+            "--peer-cert-file", testDir("peer.pem"), "--peer-key-file", testDir("peer-key.pem"),
+            "--peer-trusted-ca-file", testDir("ca.pem"), "--peer-client-cert-auth",
+        ]
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
+        try cluster.start()
+        for isEncrypted in [true, false] {
+            for member in cluster.members {
+                let url = isEncrypted ? member.peerURL.replacing("http:", with: "https:") : member.peerURL
+                let words = [
+                    "--endpoints=127.0.0.1:\(member.port)", "member", "update", try member.id(), "--peer-urls", url,
+                ]
+                try #require(try eventually { try Run(Program.client, words).succeeded })
+                _ = try member.stop()
+                member.flags =
+                    ["--listen-peer-urls", url, "--initial-advertise-peer-urls", url] + (isEncrypted ? tls : [])
+                try member.start()
+                for other in cluster.members {
+                    try #require(eventually { (try? other.client().put("/url", url).isSuccess) == true }, "\(url)")
+                }
+            }
+        }
+    }
+
     @Test("A peer whose certificate has the wrong common name, address or CA is rejected")
     func peerWithWrongNameAddressOrCAIsRejected() throws {
         let members = try cluster(["--peer-cert-allowed-cn", "a"])
