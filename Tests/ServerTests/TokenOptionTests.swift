@@ -31,6 +31,13 @@ struct TokenOptionTests {
         }
         #expect(try tokens("one").makeProvider() != nil)
         #expect(throws: StartupError.self) { try tokens("other").makeProvider() }
+
+        // `openssl ecparam -genkey` writes the curve before the key.
+        let curve = "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n"
+        let key = try String(contentsOfFile: directory + "/one-key.pem", encoding: .utf8)
+        try (curve + key.replacing("\n", with: " \n\n")).write(
+            toFile: directory + "/one-key.pem", atomically: true, encoding: .utf8)
+        #expect(try tokens("one").makeProvider() != nil)
     }
 
     @Test(

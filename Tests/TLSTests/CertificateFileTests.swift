@@ -88,6 +88,34 @@ struct CertificateFileTests {
         #expect(failure(settings).contains("is a directory"))
     }
 
+    @Test(arguments: ["\n\n", " \t\n", "\r\n", "\n  "])
+    func blanksAndEmptyLinesAreOverlooked(lineEnd: String) throws {
+        try certificates.write(authority.revocations([authority.issue("bad")]), "crl.pem")
+        for name in ["leaf.pem", "leaf-key.pem", "ca.pem", "crl.pem"] {
+            let text = try String(contentsOfFile: "\(certificates.path)/\(name)", encoding: .utf8)
+            try certificates.write("\u{feff}" + text.replacing("\n", with: lineEnd), name)
+        }
+        var settings = certificates.settings
+        settings.revocationFile = certificates.path + "/crl.pem"
+        #expect(failure(settings) == "")
+    }
+
+    @Test func malformedBlockIsNamedAndSkippedOnlyAmongCAs() throws {
+        func cutOff(_ label: String) -> String { "# note\n-----BEGIN \(label)-----\nMIIB\n" }
+        try certificates.write(cutOff("CERTIFICATE") + authority.certificate, "ca.pem")
+        let warnings = try TLSPolicy(certificates.settings).validityWarnings()
+        #expect(warnings.count == 1 && warnings.allSatisfy { $0.contains("ca.pem, line 2: ") }, "\(warnings)")
+
+        var settings = certificates.settings
+        settings.certificateFile = settings.trustedCAFile
+        #expect(failure(settings).contains("ca.pem, line 2: "))
+
+        try certificates.write(cutOff("X509 CRL") + authority.revocations([authority.issue("bad")]), "crl.pem")
+        settings = certificates.settings
+        settings.revocationFile = certificates.path + "/crl.pem"
+        #expect(failure(settings).contains("crl.pem, line 2: "))
+    }
+
     @Test("The error for a mismatched key names both files and the subject")
     func mismatchedKeyErrorNamesFilesAndSubject() throws {
         try authority.issue("other").write(to: certificates.path, as: "other")

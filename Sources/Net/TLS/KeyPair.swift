@@ -10,6 +10,7 @@ struct KeyPair: Sendable {
     /// - Throws: A one-sentence error that names the file, also if the key does not match the certificate.
     init(_ certificateFile: String, _ keyFile: String) throws(TLSError) {
         chain = try SecretFile.certificates(in: certificateFile, maxBytes: SecretFile.maxBytes)
+            .map { (certificate) throws(TLSError) in try certificate.get() }
         key = try KeyPair.readKey(in: keyFile)
         leaf = try CertificateInfo(chain[0], in: certificateFile)
         do {
@@ -28,7 +29,8 @@ struct KeyPair: Sendable {
 
     private static func readKey(in file: String) throws(TLSError) -> NIOSSLPrivateKey {
         let bytes = try SecretFile.read(file, maxBytes: SecretFile.maxBytes)
-        if let key = try? NIOSSLPrivateKey(bytes: bytes, format: .pem) { return key }
+        let text = try PEMFile(bytes, name: file).blocks(of: ["PRIVATE KEY"]).first?.text()
+        if let text, let key = try? NIOSSLPrivateKey(bytes: text, format: .pem) { return key }
         let isEncrypted = String(decoding: bytes, as: UTF8.self).contains("ENCRYPTED")
         throw TLSError(
             "\(file) contains no readable private key (\(isEncrypted ? "it is encrypted" : "PEM is expected"))")

@@ -48,14 +48,19 @@ package enum SecretFile {
         }
     }
 
-    /// Reads one or more PEM certificates.
-    static func certificates(in file: String, maxBytes: Int) throws(TLSError) -> [NIOSSLCertificate] {
-        let bytes = try read(file, maxBytes: maxBytes)
-        guard let certificates = try? NIOSSLCertificate.fromPEMBytes(bytes) else {
-            throw TLSError("\(file) contains no certificate that can be parsed (PEM is expected)")
+    /// Reads one or more PEM certificates. Each malformed one is an error that names its line.
+    static func certificates(in file: String, maxBytes: Int) throws(TLSError) -> [Result<NIOSSLCertificate, TLSError>] {
+        let blocks = PEMFile(try read(file, maxBytes: maxBytes), name: file).blocks(of: ["CERTIFICATE"])
+        guard !blocks.isEmpty else { throw TLSError("\(file) contains no certificate (PEM is expected)") }
+        return blocks.map { block in
+            Result { () throws(TLSError) -> NIOSSLCertificate in
+                let der = try block.der()
+                guard let certificate = try? NIOSSLCertificate(bytes: der, format: .der) else {
+                    throw TLSError("\(block.location): the block contains no certificate that can be parsed")
+                }
+                return certificate
+            }
         }
-        guard !certificates.isEmpty else { throw TLSError("\(file) contains no certificate (PEM is expected)") }
-        return certificates
     }
 
     /// Writes a file with mode 0600 under a temporary name and renames it when it is complete. Syncs the file and its

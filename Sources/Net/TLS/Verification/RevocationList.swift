@@ -52,8 +52,9 @@ package struct RevocationList: Sendable {
     /// - Throws: A one-sentence error that names the file, if it is not a CRL or a signature is invalid.
     package init(file: String, _ trustRoots: TrustRoots) throws(TLSError) {
         let bytes = try SecretFile.read(file, maxBytes: SecretFile.maxCRLFileBytes)
+        let documents = try RevocationList.documents(bytes, in: file)
         do {
-            for der in try RevocationList.documents(bytes) { try add(SignedList(der), trustRoots.anchors) }
+            for der in documents { try add(SignedList(der), trustRoots.anchors) }
         } catch let failure as TLSError {
             throw TLSError("\(file): \(failure)")
         } catch {
@@ -61,13 +62,15 @@ package struct RevocationList: Sendable {
         }
     }
 
-    private static func documents(_ bytes: [UInt8]) throws -> [[UInt8]] {
+    private static func documents(_ bytes: [UInt8], in file: String) throws(TLSError) -> [[UInt8]] {
         // DER starts with the SEQUENCE tag; PEM text does not.
         if bytes.first == DERReader.Tag.sequence.byte { return [bytes] }
-        let text = String(decoding: bytes, as: UTF8.self)
-        let documents = try PEMDocument.parseMultiple(pemString: text).filter { $0.discriminator == "X509 CRL" }
-        guard !documents.isEmpty else { throw ASN1Error.invalidPEMDocument(reason: "no X509 CRL block found") }
-        return documents.map(\.derBytes)
+        let blocks = PEMFile(bytes, name: file).blocks(of: ["X509 CRL"])
+        guard !blocks.isEmpty else {
+            throw TLSError("\(file) is not a certificate revocation list: no X509 CRL block found")
+        }
+        // No list may be skipped, because its certificates would be accepted.
+        return try blocks.map { (block) throws(TLSError) in try block.der() }
     }
 
     private mutating func add(_ list: SignedList, _ trusted: [ParsedCertificate]) throws {

@@ -20,8 +20,9 @@ package struct TrustRoots: Sendable {
 
     /// - Throws: A one-sentence error that names the file.
     package init(file: String) throws(TLSError) {
-        for certificate in try SecretFile.certificates(in: file, maxBytes: SecretFile.maxCAFileBytes) {
+        for result in try SecretFile.certificates(in: file, maxBytes: SecretFile.maxCAFileBytes) {
             do throws(TLSError) {
+                let certificate = try result.get()
                 anchors.append(try ParsedCertificate(certificate, in: file))
                 certificates.append(certificate)
             } catch {
@@ -49,6 +50,7 @@ package struct TrustRoots: Sendable {
         let certificates = (bundles + singles).flatMap {
             (try? SecretFile.certificates(in: $0, maxBytes: SecretFile.maxCAFileBytes)) ?? []
         }
-        return CertificatesBySubject(Set(certificates).compactMap { try? ParsedCertificate($0, in: nil) })
+        return CertificatesBySubject(
+            Set(certificates.compactMap { try? $0.get() }).compactMap { try? ParsedCertificate($0, in: nil) })
     }()
 }

@@ -39,8 +39,8 @@ package struct TokenOptions: Equatable, Sendable {
     /// Loads the key files. Returns nil for simple tokens.
     func makeProvider() throws(StartupError) -> JWTProvider? {
         guard let method else { return nil }
-        var publicKey = try read(publicKeyFile)
-        let privateKey = try read(privateKeyFile)
+        var publicKey = try read(publicKeyFile, kinds: ["PUBLIC KEY", "CERTIFICATE"])
+        let privateKey = try read(privateKeyFile, kinds: ["PRIVATE KEY"])
         // A certificate is accepted in place of the public key.
         if let text = publicKey, let key = CertificateInfo.publicKey(ofCertificate: text) { publicKey = key }
         do throws(JWTProvider.Failure) {
@@ -58,10 +58,13 @@ package struct TokenOptions: Equatable, Sendable {
         }
     }
 
-    private func read(_ path: String?) throws(StartupError) -> [UInt8]? {
+    /// Returns the first PEM block of one of the kinds, or no bytes. The secret of an `HS…` method is the whole file.
+    private func read(_ path: String?, kinds: [String]) throws(StartupError) -> [UInt8]? {
         guard let path, !path.isEmpty else { return nil }
         do throws(TLSError) {
-            return try SecretFile.read(path, maxBytes: SecretFile.maxBytes)
+            let bytes = try SecretFile.read(path, maxBytes: SecretFile.maxBytes)
+            if method?.hasPrefix("HS") == true { return bytes }
+            return try PEMFile(bytes, name: path).blocks(of: kinds).first?.text() ?? []
         } catch {
             throw .fatal("auth: \(error.description)")
         }
