@@ -137,6 +137,10 @@ struct GatewayTests {
             ("x", "invalid character 'x' looking for beginning of value"),
             (#"{"key":"Zm9v""#, "unexpected end of JSON input"),
             (#"{"key":5}"#, "json: expected a string; keys and values are base64"),
+            (#"{"key":"Zm!v"}"#, "illegal base64 data at input byte 2"),
+            (#"{"key":"Zm9v","lease":1e400}"#, "json: expected a number within range"),
+            (#"{"key":"Zm\/v","prev_kv":3}"#, "json: expected true or false"),
+            ("[]", "json: the request must be an object"),
         ])
     func invalidBase64OrJSONIsRejected(body: String, reason: String) throws {
         let server = try APIServer()

@@ -5,16 +5,23 @@ import SwiftProtobuf
 enum JSONErrorMessage {
     static func text(of error: any Error, _ text: [UInt8], isNameBytes: Bool) -> String {
         var reader = JSONReader(text)
-        do throws(JSONValue.Malformed) { _ = try reader.parseDocument() } catch { return error.message }
+        do throws(JSONValue.Malformed) {
+            guard try reader.parseDocument().kind == .object else { return "json: the request must be an object" }
+        } catch { return error.message }
         if let offset = invalidBase64Offset(text, isNameBytes: isNameBytes) {
             return "illegal base64 data at input byte \(offset)"
         }
         return switch error as? JSONDecodingError {
         case .unrecognizedEnumValue: "json: unknown enum value"
         case .malformedString: "json: expected a string; keys and values are base64"
-        case .malformedNumber, .numberRange: "json: expected a number within range"
+        case .invalidUTF8 where String(validating: text, as: UTF8.self) == nil: "json: a string is not valid UTF-8"
+        // SwiftProtobuf also reports a number beyond the range of a `Double` as invalid UTF-8.
+        case .malformedNumber, .numberRange, .leadingZero, .invalidUTF8: "json: expected a number within range"
         case .malformedBool: "json: expected true or false"
-        default: "json: \(error)"
+        case .illegalNull: "json: a list must not contain null"
+        case .conflictingOneOf: "json: two fields are set that exclude each other; give one of them"
+        case .messageDepthLimit: "json: exceeded max depth"
+        default: "json: a value does not have the type or the form of its field"
         }
     }
 
@@ -52,12 +59,16 @@ enum JSONErrorMessage {
             }
             name = nil
             guard isBytes(text[fieldName], isNameBytes) else { continue }
-            if let offset = text[token].firstIndex(where: { $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "_") }) {
-                return offset - token.lowerBound
-            }
+            if let offset = text[token].firstIndex(where: { !isBase64($0) }) { return offset - token.lowerBound }
             if token.count % 4 != 0 { return token.count / 4 * 4 }
         }
         return nil
+    }
+
+    private static func isBase64(_ byte: UInt8) -> Bool {
+        // The letters in either case, and then the slash, which the digits follow in ASCII.
+        (byte | 0x20) &- UInt8(ascii: "a") < 26 || byte &- UInt8(ascii: "/") < 11 || byte == UInt8(ascii: "+")
+            || byte == UInt8(ascii: "=")
     }
 
     /// Returns the index after the bracket that closes the object or array open at `start`.

@@ -23,15 +23,17 @@ struct JSONTranscoder: Sendable {
                 } catch {
                     // SwiftProtobuf rejects escapes in base64. Some encoders write "\/", and many insert line breaks,
                     // which Go ignores.
+                    var failure = error
+                    var tried = bytes
                     for breaksLines in [false, true] {
                         let plain = JSONObjects.withoutNeedlessEscapes(bytes, orLineBreaks: breaksLines)
-                        if plain.count < bytes.count, let request = try? read(Request.self, plain) {
-                            return request.encoded
-                        }
+                        guard plain.count < tried.count else { continue }
+                        tried = plain
+                        do { return try read(Request.self, plain).encoded } catch { failure = error }
                     }
                     throw V3Error(
                         .invalidArgument,
-                        JSONErrorMessage.text(of: error, bytes, isNameBytes: hasBytesName(Request.self)))
+                        JSONErrorMessage.text(of: failure, tried, isNameBytes: hasBytesName(Request.self)))
                 }
             },
             encodeResponse: { message in
