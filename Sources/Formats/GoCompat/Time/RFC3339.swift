@@ -79,6 +79,8 @@ package struct RFC3339: Sendable {
         fields.tm_mon = month - 1
         fields.tm_mday = day
         var seconds = Int128(timegm(&fields))
+        // `timegm` has moved a day that the month lacks into the next month.
+        guard fields.tm_mday == day else { return nil }
         var nanoseconds: Int32 = 0
         if let separator = rest.popFirst() {
             guard "Tt ".utf8.contains(separator), let hour = number(2, &rest), rest.removePrefix(":"),
@@ -123,7 +125,7 @@ package struct RFC3339: Sendable {
         if rest.removePrefix("Z") || rest.removePrefix("z") { return 0 }
         let isNegative = rest.removePrefix("-")
         guard isNegative || rest.removePrefix("+"), let hours = number(2, &rest), rest.removePrefix(":"),
-            let minutes = number(2, &rest)
+            let minutes = number(2, &rest), hours < 24, minutes < 60
         else { return nil }
         let seconds = hours * 3600 + minutes * 60
         return isNegative ? -seconds : seconds
