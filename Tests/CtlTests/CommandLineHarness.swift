@@ -32,7 +32,7 @@ func etcdctl(
         },
         readInput: { Array(input.utf8) },
         readPassword: { _ in password }, style: style,
-        readInputLine: {
+        readInputLine: { _ in
             rest.withLock { rest in
                 let end = rest.firstIndex(of: UInt8(ascii: "\n")).map { $0 + 1 } ?? rest.endIndex
                 defer { rest = rest[end...] }

@@ -23,7 +23,7 @@ struct V3OutputTests {
     func jsonWrapsTransactionResponsesAsGoDoes() async throws {
         let response =
             #"{"succeeded":true,"responses":[{"response_put":{}},{"response_delete_range":{"deleted":"2"}}]}"#
-        let operations = #"{"Response":{"ResponsePut":{}}},{"Response":{"ResponseDeleteRange":{"deleted":2}}}"#
+        let operations = #"{"Response":{"response_put":{}}},{"Response":{"response_delete_range":{"deleted":2}}}"#
         let outcome = try await run(["txn", "-w", "json"], input: "\n\n\n", response: response)
         #expect(outcome.out == #"{"succeeded":true,"responses":[\#(operations)]}\#n"#)
     }

@@ -16,6 +16,7 @@ import StorageFiles
     do {
         try Etcliteutl.requireKnownCommand(arguments.first)
         var command = try Etcliteutl.parseAsRoot(arguments)
+        try command.requireText(outsideKeysOf: arguments)
         // The recorder never ends, and has a log.
         if !(command is RecordCommand) { ProgressPrinter.start("reading") }
         if var asynchronous = command as? any AsyncParsableCommand {

@@ -1,6 +1,7 @@
 import GoCompat
 import History
 import MVCC
+import OperatorText
 
 /// Formats and parses v3 keys, which are arbitrary bytes. Printable keys appear as text and all others as `X'00FF'`, as
 /// in the `v3_keys` view.
@@ -11,16 +12,16 @@ package enum KeyFormat {
         return "X'\(Hex.encoded(key, uppercase: true))'"
     }
 
-    /// Accepts both the text form and the hexadecimal form.
-    package static func parse(_ text: String) -> [UInt8] { unquoted(Array(text.utf8)) ?? Array(text.utf8) }
+    /// Accepts both `ByteText` and the hexadecimal form.
+    package static func parse(_ text: String) -> [UInt8] { unquoted(Array(text.utf8)) ?? ByteText.bytes(text) }
 
-    /// Returns true for valid UTF-8 without control or format characters, except those in `allowed`.
-    package static func isText(_ bytes: [UInt8], allowing allowed: Set<Unicode.Scalar> = []) -> Bool {
+    /// Returns true for valid UTF-8 without control or format characters.
+    package static func isText(_ bytes: [UInt8]) -> Bool {
         let text = String(decoding: bytes, as: UTF8.self)
-        guard text.utf8.elementsEqual(bytes) else { return false }
+        guard text.utf8.elementsEqual(bytes), ByteText.isPlain(text) else { return false }
         return text.unicodeScalars.allSatisfy { scalar in
             let category = scalar.properties.generalCategory
-            return (category != .control && category != .format) || allowed.contains(scalar)
+            return category != .control && category != .format
         }
     }
 

@@ -1,6 +1,5 @@
 import CCrashReport
 import Ctl
-import FoundationEssentials
 import Glibc
 import InspectCtl
 import OperatorText
@@ -21,7 +20,7 @@ enum Main {
                 "etclite: the command line is empty; pass the name of the program as its first word\n")
             exit(1)
         }
-        let environment = ProcessInfo.processInfo.environment
+        let environment = ProcessArguments.environment
         switch InvokedProgram(firstArgument: arguments[0], searchPath: environment["PATH"] ?? "") {
         case .server: EtcliteServer.run(arguments: Array(arguments.dropFirst()), environment: environment)
         case .client:

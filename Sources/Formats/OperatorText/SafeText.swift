@@ -42,6 +42,21 @@ package enum SafeText {
         return Array(parts.joined(separator: [0]))
     }
 
+    /// Like `printable`, for output of any bytes. Those outside valid UTF-8 become `\xff`, because some terminals take
+    /// them for control characters. A zero byte is harmless, and stays.
+    package static func forTerminal(_ bytes: [UInt8]) -> [UInt8] {
+        if bytes.allSatisfy({ isPrintableASCII($0) || $0 == UInt8(ascii: "\n") }) { return bytes }
+        var result: [UInt8] = []
+        for scalar in ByteText.text(bytes).unicodeScalars {
+            if let byte = ByteText.byte(for: scalar) {
+                result += ("\\x" + Hex.encoded([byte])).utf8
+            } else {
+                result += (scalar == "\0" ? "\0" : printable(String(scalar))).utf8
+            }
+        }
+        return result
+    }
+
     /// Returns one word for a POSIX shell, zsh or fish. zsh expands `=ls`, and in fish a backslash escapes even within
     /// single quotes.
     package static func shellQuoted(_ text: String) -> String {

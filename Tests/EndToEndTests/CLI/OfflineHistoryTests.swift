@@ -50,7 +50,8 @@ struct OfflineHistoryTests {
             if isKilled { server.kill() }
             #expect(try output("get", data, "/other", "--v3") == "last\n")
             #expect(try failure("get", data, "/app/json", "--v3").contains("key not found"))
-            #expect(try output("get", data, "/app/json", "--v3", "--at", before) == "{\n  \"a\": 2\n}\n")
+            #expect(try output("get", data, "/app/json", "--v3", "--at", before) == "{\"a\":2}\n")
+            #expect(try output("get", data, "/app/json", "--v3", "--at", before, "--pretty") == "{\n  \"a\": 2\n}\n")
             #expect(try output("get", data, "/app/json", "--v3", "--at", before, "--raw") == #"{"a":2}"#)
             #expect(
                 try output("ls", data, "--v3", "--at", before, "-l")

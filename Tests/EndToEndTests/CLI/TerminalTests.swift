@@ -80,6 +80,27 @@ struct TerminalTests {
         }
     }
 
+    @Test(.enabled(if: Program.isInstalled("script"), "needs script of bsdutils"))
+    func keysAndValuesCannotControlTheTerminal() throws {
+        let store = try RevertFixture()
+        let word = "x\u{1b}[2J"
+        let lease = String(try store.ctl("lease", "grant", "600").split(separator: " ")[1])
+        try store.ctl("put", "/" + word, word, "--lease", lease)
+        let client = "\(Program.client) --endpoints 127.0.0.1:\(store.server.port)"
+        let lines = [
+            "\(client) get / --prefix", "\(client) get / --prefix -w protobuf",
+            "\(client) lease timetolive \(lease) --keys",
+            #"\#(client) --no-sync set "/$WORD/$WORD" "$WORD""#, "\(client) --no-sync ls -r",
+            #"\#(Program.offlineTool) get \#(store.server.directory) "/$WORD" --v3 --raw"#,
+        ]
+        for line in lines {
+            let run = try Run(
+                "script", ["-qec", line, "/dev/null"], environment: ["WORD": word, "TERM": "xterm", "NO_COLOR": ""])
+            #expect(run.text.contains(#"x\u001b[2J"#) && !run.text.contains(word), "\(run.text.debugDescription)")
+        }
+        #expect(try store.ctl("get", "/", "--prefix") == "/\(word)\n\(word)\n")
+    }
+
     /// The arguments of `script` that run the client on a terminal, where it finds no kubectl.
     private func onTerminal(_ words: String, _ store: RevertFixture) -> [String] {
         [

@@ -43,7 +43,8 @@ struct KubernetesDecodingTests {
         }
 
         // The programs show the same, without managedFields and Secret data.
-        let shown = try Program.etcliteutl("get", "--v3", store.testDir("data"), "/registry/limitranges/default/sample")
+        let shown = try Program.etcliteutl(
+            "get", "--v3", "--pretty", store.testDir("data"), "/registry/limitranges/default/sample")
         #expect(try shown.text == kubectl("get", "limitrange", "sample", "-o", "yaml"))
         try kubectl("patch", "secret", "sample", "-p", #"{"stringData":{"password":"hunter3"}}"#)
         let history = try store.ctl("history", "/registry/secrets/default/sample")

@@ -1,5 +1,6 @@
 import ArgumentParser
 import History
+import OperatorText
 import Presentation
 import Recovery
 import StorageFiles
@@ -63,9 +64,10 @@ struct GetCommand: ParsableCommand {
         commandName: "get", abstract: "Print the value of a key.",
         usage: "etcliteutl get <source> <key> [<options>]",
         discussion: """
-            Kubernetes objects are shown as YAML without Secret data, and JSON is indented. Other values are printed as they are, \
-            with a newline; on a terminal, binary ones as a hexadecimal dump. With -w json, also prints the key's metadata. Only \
-            writes that are known to be committed are included.
+            On a terminal, or with --pretty, Kubernetes objects are shown as YAML without Secret data, JSON is indented, and \
+            binary values are a hexadecimal dump. A file or a pipe gets the stored bytes, and a newline if they are text; for a \
+            Secret, that needs --raw. With -w json, also prints the key's metadata. Only writes that are known to be committed \
+            are included.
             """
     ).withExamples("backup.db /config/colour", "/var/lib/etclite /config/colour --at @567 --raw")
 
@@ -77,28 +79,44 @@ struct GetCommand: ParsableCommand {
     @Option(help: Moment.help("Read the key as it was at this point in time"), transform: Moment.option)
     var at: Moment?
 
-    @Flag(help: "Print the value byte for byte, without a newline.")
+    @Flag(help: "Print the value byte for byte, without a newline. A terminal gets control characters escaped.")
     var raw = false
+
+    @Flag(help: "Format the value as on a terminal.")
+    var pretty = false
 
     @OptionGroup var common: CommonOptions
 
     func validate() throws {
         if raw, common.json { throw ValidationError("give either --raw or -w json") }
+        if pretty, raw || common.json { throw ValidationError("give --pretty without --raw and -w json") }
         _ = try target.key(key)
     }
 
     func run() throws {
         let key = try target.key(key)
         try target.files(common).read(KeyArgument(key, isPrefix: false), at: at) { view, keys, index in
+            let name = KeyFormat.format(KeyFormat.parse(key))
             guard let state = try view.state(of: keys.range.start, in: keys.space, at: index) else {
-                throw StorageError.rejected("\(key): key not found")
+                throw StorageError.rejected("\(name): key not found")
             }
             if common.json { return Output.print(json: json(keys.range.start, state, in: keys.space)) }
             guard !state.isDirectory else {
-                throw StorageError.rejected("\(key): is a directory; list it with etcliteutl ls")
+                throw StorageError.rejected("\(name): is a directory; list it with etcliteutl ls")
             }
-            if raw { return Output.write(state.value) }
-            Output.print(value: state.value, modRevision: keys.space == .v3 ? state.modified : nil)
+            if raw { return Output.write(Output.isTerminal ? SafeText.forTerminal(state.value) : state.value) }
+            let display = ValueDisplay(state.value, modRevision: keys.space == .v3 ? state.modified : nil)
+            if pretty || Output.isTerminal {
+                // The lines of a display are limited in number, and have their tabs escaped.
+                let text = display.format == .text ? String(decoding: state.value, as: UTF8.self) : display.text
+                return Output.print(text)
+            }
+            guard display.object?.isSecret != true else {
+                throw StorageError.rejected(
+                    "\(name) is a Secret; add --raw for its stored bytes, or --pretty to see it without its data")
+            }
+            // A newline would spoil a binary value for the program that reads it.
+            Output.write(state.value + (SafeText.isText(state.value[...]) ? [UInt8(ascii: "\n")] : []))
         }
     }
 }

@@ -2,6 +2,7 @@ import ArgumentParser
 import FoundationEssentials
 import GoCompat
 import HistoryStore
+import OperatorText
 import Presentation
 import Recovery
 import StorageFiles
@@ -40,6 +41,9 @@ struct PruneCommand: ParsableCommand {
     func validate() throws {
         guard nanoseconds >= HistorySettings.second else {
             throw ValidationError("--retention: expected at least 1s, such as 30d")
+        }
+        if let problem = ArchiveArguments.problem(withRetention: retention, flag: "--retention") {
+            throw ValidationError(problem)
         }
         guard (archive == nil) == remote.isGiven else {
             throw ValidationError("expected either an archive or --restore-command or --archive-remote")

@@ -95,6 +95,7 @@ struct RecordCommand: ParsableCommand {
         guard !dataDir.isEmpty, archiveDir != "" else {
             throw ValidationError("--data-dir and --archive-dir must not be empty")
         }
+        if let problem = archiveDir.flatMap(ArchiveArguments.problem(withDirectory:)) { throw ValidationError(problem) }
         let prefixes = excludePrefix.flatMap { $0.split(separator: ",", omittingEmptySubsequences: false) }
         guard prefixes.allSatisfy({ $0.first?.isWhitespace == false && !$0.utf8.contains(UInt8(ascii: "\n")) }) else {
             throw ValidationError(

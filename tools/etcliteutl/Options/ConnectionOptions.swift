@@ -3,10 +3,14 @@ import EtcdClient
 import FoundationEssentials
 import HTTPTransport
 import NIOPosix
+import OperatorText
+import ProcessSupport
 import Recovery
 import StateTransfer
 import StorageFiles
 import TLS
+
+import enum GoCompat.Blanks
 
 /// The options that reach a server, with etcdctl's names and environment variables.
 struct ConnectionOptions: ParsableArguments {
@@ -37,16 +41,33 @@ struct ConnectionOptions: ParsableArguments {
     var password: String?
 
     /// Like `etclitectl`, reads the variables of API 2 after those of API 3.
-    private func variable(_ names: String...) -> String? {
-        names.compactMap { ProcessInfo.processInfo.environment["ETCDCTL_" + $0] }.first { !$0.isEmpty }
+    private func variable(_ names: String...) throws -> String? {
+        let environment = ProcessArguments.environment
+        for name in names.map({ "ETCDCTL_" + $0 }) {
+            guard let value = environment[name], !value.isEmpty else { continue }
+            guard ByteText.isPlain(value) else { throw ValidationError(ByteText.rejection(of: name)) }
+            return value
+        }
+        return nil
+    }
+
+    /// The settings that turn TLS on for an endpoint without a scheme.
+    private func givenTLS() throws -> TLSSettings {
+        var tls = TLSSettings()
+        tls.trustedCAFile = try cacert ?? variable("CACERT")
+        tls.certificateFile = try cert ?? variable("CERT")
+        tls.keyFile = try key ?? variable("KEY")
+        tls.trustsAnyServer = try trustsAnyServer || variable("INSECURE_SKIP_TLS_VERIFY") == "true"
+        return tls
     }
 
     func tls() throws -> TLSSettings {
-        var tls = TLSSettings()
-        tls.trustedCAFile = cacert ?? variable("CACERT", "CA_FILE")
-        tls.certificateFile = cert ?? variable("CERT", "CERT_FILE")
-        tls.keyFile = key ?? variable("KEY", "KEY_FILE")
-        tls.trustsAnyServer = trustsAnyServer || variable("INSECURE_SKIP_TLS_VERIFY") == "true"
+        var tls = try givenTLS()
+        if try urls().contains(where: \.isEncrypted) {
+            tls.trustedCAFile = try tls.trustedCAFile ?? variable("CA_FILE")
+            tls.certificateFile = try tls.certificateFile ?? variable("CERT_FILE")
+            tls.keyFile = try tls.keyFile ?? variable("KEY_FILE")
+        }
         guard (tls.certificateFile == nil) == (tls.keyFile == nil) else {
             throw ValidationError("give both --cert and --key")
         }
@@ -55,15 +76,15 @@ struct ConnectionOptions: ParsableArguments {
 
     /// At least one.
     func urls() throws -> [HTTPURL] {
-        let scheme = try tls() == TLSSettings() ? "http://" : "https://"
-        let texts = (endpoints ?? variable("ENDPOINTS", "ENDPOINT", "PEERS") ?? "127.0.0.1:2379").split(separator: ",")
+        let scheme = try givenTLS() == TLSSettings() ? "http://" : "https://"
+        let texts = try Blanks.endpoints(endpoints ?? variable("ENDPOINTS", "ENDPOINT", "PEERS") ?? "127.0.0.1:2379")
         guard !texts.isEmpty else { throw ValidationError("--endpoints must not be empty") }
         return try texts.map { try HTTPURL(parsing: ($0.contains("://") ? "" : scheme) + $0) }
     }
 
     func credentials() throws -> (name: String, password: String)? {
-        guard let user = user ?? variable("USER", "USERNAME") else { return nil }
-        if let password = password ?? variable("PASSWORD") { return (user, password) }
+        guard let user = try user ?? variable("USER", "USERNAME") else { return nil }
+        if let password = try password ?? variable("PASSWORD") { return (user, password) }
         guard let colon = user.firstIndex(of: ":") else {
             throw ValidationError("--user needs a password; set ETCDCTL_PASSWORD")
         }

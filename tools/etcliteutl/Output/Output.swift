@@ -13,15 +13,6 @@ enum Output {
 
     private static func line(_ text: String) -> [UInt8] { Array((SafeText.printable(text) + "\n").utf8) }
 
-    /// Prints a value for reading, and a newline. One without a known structure stays as it is, unless that is unsafe
-    /// on a terminal.
-    static func print(value: [UInt8], modRevision: Int64?) {
-        let display = ValueDisplay(value, modRevision: modRevision)
-        let isSafe = !isTerminal || KeyFormat.isText(value, allowing: ["\n", "\t"])
-        if [.text, .binary].contains(display.format), isSafe { return write(value + [UInt8(ascii: "\n")]) }
-        print(display.text)
-    }
-
     /// Writes to standard output. Exits with status 2 on failure, so that output truncated by a full disk does not look
     /// complete.
     static func write(_ bytes: [UInt8]) {

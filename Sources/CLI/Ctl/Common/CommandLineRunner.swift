@@ -33,6 +33,7 @@ struct CommandLineRunner: Sendable {
                 try await V3.Runner(context: context, help: help, commands: Etcdutl.commands).run(words)
                 return 0
             }
+            try ByteArguments.check(context.environment)
             let extra = context.extraCommands
             let v3Commands = V3.CommandTable.commands + extra
             switch try APIChoice(words, extra: extra, environment: context.environment) {
@@ -69,6 +70,7 @@ struct CommandLineRunner: Sendable {
             return context.console.out(
                 "etcdctl version: \(HelpText.version)\nAPI version: 2\n" + context.program.releaseLine)
         }
+        try ByteArguments.check(flagsOf: global)
         try await run(oneOf: commands, prefix: "", words: global.arguments, page: page, global: global, help: help)
     }
 
@@ -113,6 +115,7 @@ struct CommandLineRunner: Sendable {
         guard case .v2(let body) = command.action else {
             throw CommandError(lines: "\(help.program) \(path) is not supported by this version")
         }
+        try ByteArguments.check(flags, of: path)
         let options = GlobalOptions(global, environment: context.environment)
         try await body(Invocation(flags: flags, options: options, context: context))
     }
@@ -132,7 +135,7 @@ struct CommandLineRunner: Sendable {
 
 /// Runs one command line of etclitectl or etcdutl on the process's standard streams.
 ///
-/// - Parameter arguments: The command line, including the program name.
+/// - Parameter arguments: The command line, including the program name. It and the environment are `ByteText`.
 /// - Returns: The exit status.
 package func runControlClient(
     arguments: [String], environment: [String: String], extraCommands: [Command] = [], asEtcdutl: Bool = false

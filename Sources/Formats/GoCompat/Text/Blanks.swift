@@ -10,4 +10,8 @@ package enum Blanks {
     package static func items(_ text: String) -> [String] {
         text.split(separator: ",").map { trimmed($0) }.filter { !$0.isEmpty }
     }
+
+    /// Like `items`, without double quotes. etcdctl reads its endpoints as CSV, and so overlooks the quotes that an
+    /// environment file leaves in a variable.
+    package static func endpoints(_ text: String) -> [String] { items(text.filter { $0 != "\"" }) }
 }

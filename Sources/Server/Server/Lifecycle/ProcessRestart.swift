@@ -1,5 +1,6 @@
 import Background
 import Glibc
+import OperatorText
 import Platform
 import StorageFiles
 import Synchronization
@@ -39,7 +40,7 @@ final class ProcessRestart: Sendable {
         variables[name] = value
         variables[Self.nameVariable] = FileOperations.readSystemFile("/proc/self/comm").map { String($0.dropLast()) }
         let argv = ([CommandLine.arguments.first ?? "etclite"] + arguments).map { strdup($0) } + [nil]
-        let envp = variables.map { strdup("\($0.key)=\($0.value)") } + [nil]
+        let envp = variables.map { strdup(ByteText.bytes("\($0.key)=\($0.value)") + [0]) } + [nil]
         defer { for text in argv + envp { free(text) } }
         Self.closeSocketsOnExec()
         guard !isStopping.load(ordering: .relaxed) else { return "it is shutting down" }

@@ -1,3 +1,5 @@
+import TLS
+
 /// Translates the global options of API 2 for the commands of API 3.
 enum V2Spelling {
     private static let flags = [
@@ -8,11 +10,7 @@ enum V2Spelling {
         "total-timeout": "--command-timeout", "json": "--write-out=json", "debug": "--debug",
         "insecure-discovery": "--insecure-discovery",
     ]
-    private static let variables = [
-        ("ENDPOINT", "ENDPOINTS"), ("PEERS", "ENDPOINTS"), ("CERT_FILE", "CERT"), ("KEY_FILE", "KEY"),
-        ("CA_FILE", "CACERT"),
-        ("USERNAME", "USER"),
-    ]
+    private static let variables = [("ENDPOINT", "ENDPOINTS"), ("PEERS", "ENDPOINTS"), ("USERNAME", "USER")]
 
     /// Replaces the global flags of API 2, and `--json`, with their equivalents. The values of flags stay as they are.
     static func translated(_ words: [String], extra: [Command] = []) -> [String] {
@@ -37,5 +35,16 @@ enum V2Spelling {
             translated["ETCDCTL_" + new] = environment["ETCDCTL_" + old]
         }
         return translated
+    }
+
+    /// Adds the files of API 2's variables where the settings have none. Only for a connection that uses TLS anyway:
+    /// in neither API of etcdctl do these variables turn it on.
+    static func completed(_ settings: TLSSettings, from environment: [String: String]) -> TLSSettings {
+        func file(_ name: String) -> String? { environment["ETCDCTL_" + name].flatMap { $0.isEmpty ? nil : $0 } }
+        var completed = settings
+        completed.certificateFile = settings.certificateFile ?? file("CERT_FILE")
+        completed.keyFile = settings.keyFile ?? file("KEY_FILE")
+        completed.trustedCAFile = settings.trustedCAFile ?? file("CA_FILE")
+        return completed
     }
 }

@@ -1,10 +1,11 @@
 import Glibc
+import OperatorText
 import Subprocess
 
 /// Runs the programs of the watch and lock commands, and reports failures with the error texts of Go's `os/exec`.
 ///
 /// Except with `capture`, a program reads from `/dev/null` and inherits stdout, stderr and the process group, so Ctrl-C
-/// reaches it directly. The client never signals it.
+/// reaches it directly. The client never signals it. Its words and its variables are `ByteText`.
 package enum ChildProcess {
     /// The reason why a program did not start, or did not succeed.
     struct Failure: Equatable {
@@ -54,26 +55,31 @@ package enum ChildProcess {
         -> Failure?
     {
         let program = words.first ?? ""
-        let arguments = Array(words.dropFirst())
+        let arguments = words.dropFirst().map(cString)
         var path = program
-        if !program.contains("/") {
+        // Subprocess takes the path only as text, so the shell finds and starts a program whose name is not.
+        let isText = ByteText.isPlain(program)
+        if isText, !program.contains("/") {
             guard let found = try? await Executable.name(program).resolveExecutablePath(in: .inherit) else {
                 return Failure(text: "exec: \"\(program)\": executable file not found in $PATH")
             }
             path = found.string
         }
-        // Subprocess reports a file that cannot be executed as missing, so these checks find the real reason.
-        var file = stat()
-        guard stat(path, &file) == 0, access(path, X_OK) == 0 else { return startFailure(errno, path) }
-        guard file.st_mode & S_IFMT == S_IFREG else { return startFailure(EACCES, path) }
+        if isText {
+            // Subprocess reports a file that cannot be executed as missing, so these checks find the real reason.
+            var file = stat()
+            guard stat(path, &file) == 0, access(path, X_OK) == 0 else { return startFailure(errno, path) }
+            guard file.st_mode & S_IFMT == S_IFREG else { return startFailure(EACCES, path) }
+        }
         var configuration = Configuration(
             executable: .path(.init(path)),
-            arguments: Arguments(executablePathOverride: program, remainingValues: arguments),
+            arguments: Arguments(executablePathOverride: cString(program), remainingValues: arguments),
             environment: accepted(environment))
-        if isHangupIgnored {
+        if isHangupIgnored || !isText {
             // Subprocess resets every signal to its default action, but a program under `nohup` must survive a hangup.
+            let script = (isHangupIgnored ? "trap '' HUP; " : "") + #"exec "$0" "$@""#
             configuration.executable = .path("/bin/sh")
-            configuration.arguments = Arguments(["-c", #"trap '' HUP; exec "$0" "$@""#, path] + arguments)
+            configuration.arguments = Arguments(["-c", script, path].map(cString) + arguments)
         }
         do {
             let result = try await Subprocess.run(
@@ -98,8 +104,10 @@ package enum ChildProcess {
     private static func accepted(_ environment: [String: String]) -> Environment {
         let digits = UInt8(ascii: "0")...UInt8(ascii: "9")
         let entries = environment.filter { !digits.contains($0.key.utf8.first ?? 0) }
-        return .custom(entries.map { Array("\($0.key)=\($0.value)".utf8.prefix { $0 != 0 }) + [0] })
+        return .custom(entries.map { cString("\($0.key)=\($0.value)") })
     }
+
+    private static func cString(_ text: String) -> [UInt8] { Array(ByteText.bytes(text).prefix { $0 != 0 }) + [0] }
 
     private static var isHangupIgnored: Bool {
         var action = sigaction()

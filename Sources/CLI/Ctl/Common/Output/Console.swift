@@ -3,26 +3,30 @@ import GoCompat
 import OperatorText
 import ProcessSupport
 import Recovery
+import Synchronization
 
 /// The standard streams of a command. Tests substitute closures that collect the output.
+///
+/// What goes to a terminal is escaped here, so that no command can pass on the escape sequences of a key or a value.
 package struct Console: Sendable {
     package let out: @Sendable (String) -> Void
     package private(set) var err: @Sendable (String) -> Void
     /// Reads all of stdin as raw bytes.
-    let readInput: @Sendable () -> [UInt8]
+    let readInput: @Sendable () throws(CommandError) -> [UInt8]
     /// Reads one line without echo; returns nil at the end of the input.
-    let readPassword: @Sendable (_ prompt: String) -> String?
+    let readPassword: @Sendable (_ prompt: String) throws(CommandError) -> String?
     /// The style of the text written to `out`.
     var style = OutputStyle.plain
-    /// Writes raw bytes to stdout; nil if the console collects only text.
+    /// Writes bytes to stdout; nil if the console collects only text.
     var rawOut: (@Sendable ([UInt8]) -> Void)?
-    /// Reads the next line of stdin, including its newline if it has one; returns an empty array at the end of the
-    /// input. Blocks, and does not read past the line.
-    var readInputLine: @Sendable () -> [UInt8] = { [] }
+    /// Writes to stdout without escaping; nil if `out` does not escape either.
+    var unescapedOut: (@Sendable (String) -> Void)?
+    /// Reads the next line of stdin; see `InputReader.read`.
+    var readInputLine: @Sendable (InputReader.Unit) throws(CommandError) -> [UInt8] = { _ in [] }
     /// Whether `err` writes to a terminal.
     package var isErrorTerminal = false
 
-    /// Writes raw bytes to stdout.
+    /// Writes bytes to stdout.
     func write(_ bytes: [UInt8]) {
         if let rawOut { rawOut(bytes) } else { out(String(decoding: bytes, as: UTF8.self)) }
     }
@@ -30,6 +34,14 @@ package struct Console: Sendable {
     /// For a line with names that a client has chosen.
     func safeLine(_ text: String) { line(SafeText.printable(text)) }
     package func errorLine(_ text: String) { err(text + "\n") }
+
+    /// For text that `style` has painted. While it has colours, the caller must have made all parts printable.
+    func outPainted(_ text: String) { (style.isColoured ? unescapedOut ?? out : out)(text) }
+
+    /// Prints a line that begins with a coloured phrase.
+    func line(_ phrase: String, in colour: OutputStyle.Colour, then rest: String = "") {
+        outPainted(style.paint(SafeText.printable(phrase), colour) + SafeText.printable(rest) + "\n")
+    }
 
     package var isTerminal: Bool { style.isTerminal }
 
@@ -48,8 +60,8 @@ package struct Console: Sendable {
     }
 
     /// Returns the next line of stdin without its newline; nil if there is no newline-terminated line.
-    func readCompleteLine() -> [UInt8]? {
-        let line = readInputLine()
+    func readCompleteLine() throws(CommandError) -> [UInt8]? {
+        let line = try readInputLine(.request)
         return line.last == UInt8(ascii: "\n") ? line.dropLast() : nil
     }
 
@@ -57,22 +69,28 @@ package struct Console: Sendable {
     package func confirms(_ question: String) -> Bool {
         err(question + " [y/N] ")
         defer { ProgressPrinter.noteAnswer() }
-        let answer = Blanks.trimmed(String(decoding: readInputLine().filter { $0 >= 0x20 }, as: UTF8.self)).lowercased()
+        var line: [UInt8] = []
+        do throws(CommandError) { line = try readInputLine(.answer) } catch { err(error.text) }
+        let answer = Blanks.trimmed(String(decoding: line.filter { $0 >= 0x20 }, as: UTF8.self)).lowercased()
         return answer == "y" || answer == "yes"
     }
 
     /// The process's own streams. Output is unbuffered, so that a reader sees each watch event immediately and a signal
     /// loses nothing.
     static func standard(style: OutputStyle) -> Console {
-        Console(
-            out: { writeOutput(Array($0.utf8)) },
-            err: { write($0, to: STDERR_FILENO) },
-            readInput: { readAll(from: STDIN_FILENO) },
+        let isOutputTerminal = isatty(STDOUT_FILENO) != 0
+        let isErrorTerminal = isatty(STDERR_FILENO) != 0
+        let output: @Sendable ([UInt8]) -> Void = { writeOutput(isOutputTerminal ? SafeText.forTerminal($0) : $0) }
+        return Console(
+            out: { output(Array($0.utf8)) },
+            err: { write(isErrorTerminal ? SafeText.printable($0) : $0, to: STDERR_FILENO) },
+            readInput: { () throws(CommandError) in try readStandardInput(.value) },
             readPassword: readLineWithoutEcho,
             style: style,
-            rawOut: { writeOutput($0) },
-            readInputLine: readLineOfBytes,
-            isErrorTerminal: isatty(STDERR_FILENO) != 0)
+            rawOut: output,
+            unescapedOut: { writeOutput(Array($0.utf8)) },
+            readInputLine: readStandardInput,
+            isErrorTerminal: isErrorTerminal)
     }
 
     /// Writes to stdout. Exits with status 1 on failure, so that output truncated by a full disk does not look
@@ -100,43 +118,23 @@ package struct Console: Sendable {
         return code
     }
 
-    /// Returns nothing after a read error, so that a part of a value is never stored.
-    static func readAll(from descriptor: Int32) -> [UInt8] {
-        var all: [UInt8] = []
-        var chunk = [UInt8](repeating: 0, count: 64 << 10)
-        while true {
-            let count = chunk.withUnsafeMutableBytes { read(descriptor, $0.baseAddress, $0.count) }
-            if count > 0 {
-                all += chunk.prefix(count)
-            } else if count == 0 || errno != EINTR {
-                return count == 0 ? all : []
-            }
-        }
+    private static let input = Mutex(InputReader(STDIN_FILENO))
+
+    private static func readStandardInput(_ unit: InputReader.Unit) throws(CommandError) -> [UInt8] {
+        try input.withLock { (reader) throws(CommandError) in try reader.read(unit) }
     }
 
-    private static func readLineOfBytes() -> [UInt8] {
-        var line: [UInt8] = []
-        var byte: UInt8 = 0
-        while true {
-            let count = read(STDIN_FILENO, &byte, 1)
-            if count == 1 {
-                line.append(byte)
-                if byte == UInt8(ascii: "\n") { return line }
-            } else if count == 0 {
-                return line
-            } else if errno != EINTR {
-                // A part of a password or a transaction must not pass for the whole.
-                write(
-                    "Error: cannot read standard input: \(String(cString: strerror(errno)).lowercased())\n",
-                    to: STDERR_FILENO)
-                _exit(1)
-            }
+    /// The password in a line of input. Replacing invalid bytes would make different passwords equal.
+    static func password(in line: [UInt8]) throws(CommandError) -> String {
+        guard let text = String(validating: line, as: UTF8.self) else {
+            throw CommandError(v3: "the password is not valid UTF-8")
         }
+        return text.last == "\n" || text.last == "\r\n" ? String(text.dropLast()) : text
     }
 
     /// Keeps input that was typed before the prompt, because it often comes from a script.
-    private static func readLineWithoutEcho(prompt: String) -> String? {
-        write(prompt, to: STDOUT_FILENO)
+    private static func readLineWithoutEcho(prompt: String) throws(CommandError) -> String? {
+        write(SafeText.printable(prompt), to: STDOUT_FILENO)
         var saved = termios()
         let isTerminal = tcgetattr(STDIN_FILENO, &saved) == 0
         if isTerminal {
@@ -148,6 +146,7 @@ package struct Console: Sendable {
             if isTerminal { tcsetattr(STDIN_FILENO, TCSANOW, &saved) }
             write("\n", to: STDOUT_FILENO)
         }
-        return readLine(strippingNewline: true)
+        let line = try readStandardInput(.answer)
+        return line.isEmpty ? nil : try password(in: line)
     }
 }

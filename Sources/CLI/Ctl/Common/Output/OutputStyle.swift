@@ -3,7 +3,7 @@ import Glibc
 /// Controls tables and colours in terminal output.
 ///
 /// Piped output matches etcdctl byte for byte. So does terminal output if the client is invoked as `etcdctl`, because
-/// scripts also drive terminals. Whole phrases are coloured, so that a search for a phrase still matches.
+/// scripts also drive terminals; only `Console` escapes it. Whole phrases are coloured, so that a search for a phrase still matches.
 struct OutputStyle: Sendable {
     enum Colour: Int {
         case red = 31

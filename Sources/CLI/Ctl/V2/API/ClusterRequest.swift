@@ -1,6 +1,7 @@
 import GoCompat
+import OperatorText
 
-/// A v2 API request, independent of the endpoint.
+/// A v2 API request, independent of the endpoint. Its path and the values of its query are `ByteText`.
 package struct ClusterRequest: Equatable, Sendable {
     let method: String
     /// The path, before percent-encoding.
@@ -21,9 +22,9 @@ package struct ClusterRequest: Equatable, Sendable {
 
     /// Returns the request target: the endpoint's base path, this path, and the query sorted by name.
     func target(below base: String) -> String {
-        let joined = GoText.pathEscaped(Array(path.utf8) + key)
+        let joined = GoText.pathEscaped(ByteText.bytes(path) + key)
         let prefix = base.hasSuffix("/") ? String(base.dropLast()) : base
-        return prefix + joined + (query.isEmpty ? "" : "?" + Self.encoded(query.mapValues { Array($0.utf8) }))
+        return prefix + joined + (query.isEmpty ? "" : "?" + Self.encoded(query.mapValues(ByteText.bytes)))
     }
 
     /// The encoded form or JSON body.

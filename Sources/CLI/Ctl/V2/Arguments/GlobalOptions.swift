@@ -3,7 +3,7 @@ import TLS
 
 /// The global v2 options, from the flags before the command or from their environment variables.
 package struct GlobalOptions: Sendable {
-    /// The unparsed endpoints; never empty.
+    /// The unparsed endpoints.
     let endpoints: [String]
     /// The domain for DNS SRV discovery. Discovered endpoints take precedence over `endpoints`.
     let discoveryDomain: String?
@@ -69,7 +69,7 @@ package struct GlobalOptions: Sendable {
                 flags.string("endpoints"), flags.string("endpoint"), flags.string("peers"),
                 environment["ETCDCTL_ENDPOINTS"], environment["ETCDCTL_ENDPOINT"], environment["ETCDCTL_PEERS"])
             ?? Self.defaultEndpoints
-        endpoints = list.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
+        endpoints = Blanks.endpoints(list)
         skipsSync = flags.bool("no-sync")
         output = flags.string("output")
         isDebug = flags.bool("debug")

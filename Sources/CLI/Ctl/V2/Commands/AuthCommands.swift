@@ -108,7 +108,7 @@ enum UserCommands {
     }
 
     private static func newPassword(_ invocation: Invocation) throws(CommandError) -> String {
-        guard let password = invocation.console.readPassword("New password: ") else {
+        guard let password = try invocation.console.readPassword("New password: ") else {
             throw CommandError(lines: "Error reading password: EOF")
         }
         return password

@@ -21,7 +21,7 @@ enum ClusterHealthCommand {
             let verdict: Verdict =
                 healthyCount == 0 ? .unavailable : healthyCount == members.count ? .healthy : .degraded
             let colour: OutputStyle.Colour = verdict == .healthy ? .green : verdict == .degraded ? .yellow : .red
-            invocation.console.line(invocation.console.style.paint("cluster is \(verdict.rawValue)", colour))
+            invocation.console.line("cluster is \(verdict.rawValue)", in: colour)
             guard isForever else {
                 if verdict == .healthy { return }
                 throw CommandError(text: "", status: CommandError.clusterNotHealthy)
@@ -40,17 +40,16 @@ enum ClusterHealthCommand {
     private static func isHealthy(_ member: Member, _ http: HTTPClient, _ invocation: Invocation) async -> Bool {
         let console = invocation.console
         guard !member.clientURLs.isEmpty else {
-            console.line(
-                "\(console.style.paint("member \(member.id) is unreachable", .red)): no available published client urls"
-            )
+            console.line("member \(member.id) is unreachable", in: .red, then: ": no available published client urls")
             return false
         }
         for url in member.clientURLs {
             do {
                 let isHealthy = try await reportsHealthy(at: url, http, invocation)
                 let word = isHealthy ? "healthy" : "unhealthy"
-                let painted = console.style.paint("member \(member.id) is \(word)", isHealthy ? .green : .red)
-                console.line("\(painted): got \(word) result from \(url)")
+                console.line(
+                    "member \(member.id) is \(word)", in: isHealthy ? .green : .red,
+                    then: ": got \(word) result from \(url)")
                 return isHealthy
             } catch {
                 let request = error is HTTPClientError ? "Get \"\(url)/health\": " : ""
@@ -58,8 +57,7 @@ enum ClusterHealthCommand {
             }
         }
         let urls = member.clientURLs.joined(separator: " ")
-        console.line(
-            "\(console.style.paint("member \(member.id) is unreachable", .red)): [\(urls)] are all unreachable")
+        console.line("member \(member.id) is unreachable", in: .red, then: ": [\(urls)] are all unreachable")
         return false
     }
 

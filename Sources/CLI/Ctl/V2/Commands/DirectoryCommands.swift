@@ -14,11 +14,11 @@ enum DirectoryCommands {
             throw CommandError(text: error.text + v3Hint(invocation), status: error.status)
         }
         guard invocation.options.format == .simple else { return invocation.print(response) }
-        var lines = response.node.isDirectory ? "" : response.node.key + "\n"
-        for node in response.node.nodes ?? [] {
+        var lines = ""
+        for node in response.node.isDirectory ? response.node.nodes ?? [] : [response.node] {
             append(node, marksDirectories: flags.bool("p"), invocation.console.style, to: &lines)
         }
-        invocation.console.out(lines)
+        invocation.console.outPainted(lines)
         if lines.isEmpty || invocation.console.style.isTerminal { invocation.console.err(v3Hint(invocation)) }
     }
 
@@ -26,7 +26,8 @@ enum DirectoryCommands {
     private static func v3Hint(_ invocation: Invocation) -> String {
         let context = invocation.context
         guard context.environment["ETCDCTL_API"] != "2", !context.program.isOfEtcd else { return "" }
-        let prefix = SafeText.shellQuoted(invocation.arguments.first ?? "")
+        let key = invocation.arguments.first ?? ""
+        let prefix = ByteText.isPlain(key) ? SafeText.shellQuoted(key) : "PREFIX"
         return "note: ls lists only v2 keys; for v3 keys, run: \(context.program) get \(prefix) --prefix --keys-only\n"
     }
 
@@ -56,9 +57,9 @@ enum DirectoryCommands {
 
     /// Appends the paths of a node and its descendants, one per line.
     private static func append(_ node: KeyNode, marksDirectories: Bool, _ style: OutputStyle, to lines: inout String) {
+        let key = style.isColoured ? SafeText.printable(node.key) : node.key
         lines +=
-            (node.isDirectory ? style.paint(node.key, .blue) : node.key)
-            + (marksDirectories && node.isDirectory ? "/\n" : "\n")
+            (node.isDirectory ? style.paint(key, .blue) : key) + (marksDirectories && node.isDirectory ? "/\n" : "\n")
         for child in node.nodes ?? [] { append(child, marksDirectories: marksDirectories, style, to: &lines) }
     }
 }

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import OperatorText
 
 /// The `import` command of etcdctl 2.x: sets every key of an etcd 0.4 snapshot.
 enum ImportCommand {
@@ -38,7 +39,7 @@ enum ImportCommand {
                     var client = client
                     while let key = keys[...].dropFirst(taken.add(1) - 1).first {
                         do {
-                            let request = ClusterRequest.put(key.path, form: form(of: key, console))
+                            let request = ClusterRequest.put(ByteText.text(key.path.utf8), form: form(of: key, console))
                             _ = try KeyResponse(await client.response(to: request, before: invocation.deadline))
                         } catch {
                             throw CommandError(lines: "failed to copy key \(key.path): \(error)")

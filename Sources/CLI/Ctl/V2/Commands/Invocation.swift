@@ -1,6 +1,7 @@
 import FoundationEssentials
 import GoCompat
 import HTTPTransport
+import OperatorText
 import TLS
 
 /// The flags, options and environment of a running v2 command.
@@ -24,8 +25,8 @@ package struct Invocation: Sendable {
     ///
     /// - Throws: `CommandError` ("value required").
     func value() throws(CommandError) -> [UInt8] {
-        if let argument = arguments.dropFirst().first { return Array(argument.utf8) }
-        let input = console.readInput()
+        if let argument = arguments.dropFirst().first { return ByteText.bytes(argument) }
+        let input = try console.readInput()
         guard !input.isEmpty else {
             throw CommandError(error: "value required", status: CommandError.badArguments)
         }
@@ -81,7 +82,7 @@ package struct Invocation: Sendable {
         var texts = try await context.discoverEndpoints(
             in: options.discoveryDomain, allowInsecure: options.isInsecureDiscoveryAllowed)
         if texts.isEmpty { texts = options.endpoints }
-        let endpoints = try texts.filter { !$0.isEmpty }.map(Self.parse)
+        let endpoints = try texts.map(Self.parse)
         guard !endpoints.isEmpty else {
             throw CommandError(ClusterError.noEndpoints, status: CommandError.badArguments)
         }
@@ -130,7 +131,7 @@ package struct Invocation: Sendable {
     private func authorization() throws -> String? {
         guard var credentials = options.username else { return nil }
         if !credentials.contains(":") {
-            guard let password = console.readPassword("Password: ") else { throw CommandError(lines: "EOF") }
+            guard let password = try console.readPassword("Password: ") else { throw CommandError(lines: "EOF") }
             credentials += ":" + password
         }
         return "Basic " + Data(credentials.utf8).base64EncodedString()

@@ -13,7 +13,7 @@ enum MemberCommands {
             try await client.leader(before: deadline)
         }
         if invocation.console.style.isTerminal {
-            return invocation.console.out(table(members, leader: leader.id, invocation.console.style))
+            return invocation.console.outPainted(table(members, leader: leader.id, invocation.console.style))
         }
         for member in members {
             let peerURLs = member.peerURLs.joined(separator: ",")

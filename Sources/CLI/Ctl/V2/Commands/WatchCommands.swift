@@ -1,3 +1,5 @@
+import OperatorText
+
 /// The `watch` and `exec-watch` commands: a sequence of long polls, each starting after the index of the previous
 /// event.
 enum WatchCommands {
@@ -31,8 +33,8 @@ enum WatchCommands {
             var environment = invocation.context.environment
             environment["ETCD_WATCH_ACTION"] = response.action
             environment["ETCD_WATCH_MODIFIED_INDEX"] = String(response.node.modifiedIndex)
-            environment["ETCD_WATCH_KEY"] = response.node.key
-            environment["ETCD_WATCH_VALUE"] = response.node.value
+            environment["ETCD_WATCH_KEY"] = ByteText.text(response.node.key.utf8)
+            environment["ETCD_WATCH_VALUE"] = ByteText.text(response.node.value.utf8)
             if let reason = await ChildProcess.start(Array(command), environment: environment) {
                 throw CommandError(text: reason, status: CommandError.badArguments)
             }

@@ -48,7 +48,7 @@ extension V3 {
         /// - Parameter body: Receives the key and its state. It is cancelled as soon as the session expires.
         /// - Throws: `Expired`, `CallError`, the error of `body`, or `CommandError` after an interrupt during the wait.
         func withTurn(
-            in name: String, value: [UInt8] = [], context: ControlContext,
+            in name: [UInt8], value: [UInt8] = [], context: ControlContext,
             _ body: @escaping @Sendable ([UInt8], Etcdserverpb_RangeResponse) async throws -> Void
         ) async throws {
             @Sendable func queueAndRun() async throws {
@@ -96,8 +96,8 @@ extension V3 {
             }
         }
 
-        private func enqueue(_ name: String, value: [UInt8]) async throws -> Claim {
-            let prefix = Array("\(name)/".utf8)
+        private func enqueue(_ name: [UInt8], value: [UInt8]) async throws -> Claim {
+            let prefix = name + [UInt8(ascii: "/")]
             let key = prefix + Array(GoFormat.hex(UInt64(bitPattern: lease)).utf8)
             let isAbsent = Etcdserverpb_Compare.with {
                 $0.key = Data(key)

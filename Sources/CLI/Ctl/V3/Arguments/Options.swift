@@ -2,6 +2,7 @@ import EtcdClient
 import GRPCTransport
 import GoCompat
 import HTTPTransport
+import OperatorText
 import Synchronization
 import TLS
 
@@ -85,8 +86,11 @@ extension V3 {
             for flag in Self.flags where !parsed.given.contains(flag.name) {
                 let variable = "ETCDCTL_" + flag.name.uppercased().replacing("-", with: "_")
                 guard let value = environment[variable], !value.isEmpty else { continue }
+                var unit = ""
+                // etcdctl runs with a timeout that lacks its unit.
+                if case .duration = flag.kind, UInt32(value) != nil { unit = "s" }
                 do throws(FlagError) {
-                    try flags.set(flag, as: flag.name, to: value)
+                    try flags.set(flag, as: flag.name, to: value + unit)
                 } catch {
                     throw CommandError(v3: "invalid value \"\(value)\" for \(variable)")
                 }
@@ -130,7 +134,7 @@ extension V3 {
 
     /// The TLS options for one cluster. Only a command that connects reads the files.
     struct Encryption: Sendable {
-        let settings: TLSSettings
+        var settings: TLSSettings
         let isRequired: Bool
 
         /// The scheme for endpoints that have none.
@@ -154,7 +158,7 @@ extension V3 {
         package var flags: ParsedFlags { words.flags }
         package var arguments: [String] { words.flags.arguments }
         package var console: Console { context.console }
-        var operands: [[UInt8]] { arguments.map { Array($0.utf8) } }
+        var operands: [[UInt8]] { arguments.map(ByteText.bytes) }
         var printer: Printer { Printer(format: options.format, isHexadecimal: options.isHexadecimal, console: console) }
 
         package func requireArguments(_ count: Int, _ usage: String) throws(CommandError) {
@@ -185,12 +189,15 @@ extension V3 {
             var texts = try await context.discoverEndpoints(
                 in: values.optionalString("discovery-srv"), name: values.string("discovery-srv-name"),
                 allowInsecure: values.bool("insecure-discovery"), errorPrefix: "Error: ")
-            let listed = values.list("endpoints").flatMap { $0.split(separator: ",") }.map {
-                String(decoding: InputLine.trimmed(Array($0.utf8)), as: UTF8.self)
-            }
+            let listed = values.list("endpoints").flatMap(Blanks.endpoints)
             let guesses = texts.isEmpty && listed.isEmpty ? moreDefaults : []
             if texts.isEmpty { texts = listed.isEmpty ? [Options.defaultEndpoint] + guesses : listed }
-            return try client(texts, tls: options.tls, token: options.token, toleratedFailures: guesses.count)
+            var tls = options.tls
+            let isEncrypted = try texts.contains { try Self.endpoint($0, scheme: tls.scheme).url.isEncrypted }
+            if isEncrypted, !context.isAPIExplicit {
+                tls.settings = V2Spelling.completed(tls.settings, from: context.environment)
+            }
+            return try client(texts, tls: tls, token: options.token, toleratedFailures: guesses.count)
         }
 
         /// - Parameter toleratedFailures: So many endpoints may be unreachable before any of them is reported.
@@ -238,7 +245,7 @@ extension V3 {
             if let colon = user.firstIndex(of: ":") {
                 return (String(user[..<colon]), String(user[user.index(after: colon)...]))
             }
-            guard let typed = console.readPassword("Password: ") else { throw CommandError(v3: "EOF") }
+            guard let typed = try console.readPassword("Password: ") else { throw CommandError(v3: "EOF") }
             return (user, typed)
         }
     }

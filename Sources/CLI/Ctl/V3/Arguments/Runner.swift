@@ -53,6 +53,7 @@ extension V3 {
                 parsed.flags.setDefault(of: flag)
             }
             if parsed.flags.bool("help") { return context.console.out(page) }
+            try ByteArguments.check(parsed.flags, of: path)
             if parsed.flags.bool("v2"), parsed.flags.bool("v3") {
                 throw CommandError(usage: "give either --v2 or --v3")
             }

@@ -3,6 +3,7 @@ import FoundationEssentials
 import Glibc
 import GoCompat
 import HTTPTransport
+import OperatorText
 import SwiftProtobuf
 import Synchronization
 
@@ -129,7 +130,7 @@ extension V3 {
         }
 
         private static func requireEmpty(_ prefix: String, _ client: Client) async throws {
-            var request = KeyRange.prefix(Array(prefix.utf8)).rangeRequest
+            var request = KeyRange.prefix(ByteText.bytes(prefix)).rangeRequest
             request.limit = 1
             guard try await client.call(.range, request).kvs.isEmpty else {
                 throw CommandError(
@@ -142,7 +143,7 @@ extension V3 {
             async
         {
             let name = GoFormat.hex(UInt64.random(in: 0...UInt64.max), width: 16)
-            let key = Array((prefix + name).utf8) + [UInt8](repeating: 0, count: keyBytes - 16)
+            let key = ByteText.bytes(prefix + name) + [UInt8](repeating: 0, count: keyBytes - 16)
             let request = Etcdserverpb_PutRequest.with {
                 $0.key = Data(key)
                 $0.value = Data(count: valueBytes)
@@ -159,7 +160,7 @@ extension V3 {
         private static func cleanUp(_ prefix: String, _ client: Client, _ invocation: Invocation) async throws {
             let timeout = Duration.seconds(30)
             let response = try await client.call(
-                .deleteRange, KeyRange.prefix(Array(prefix.utf8)).deleteRequest, timeout: timeout)
+                .deleteRange, KeyRange.prefix(ByteText.bytes(prefix)).deleteRequest, timeout: timeout)
             if invocation.flags.bool("auto-compact") {
                 invocation.console.line("Compacting with revision \(response.header.revision)")
                 let request = Etcdserverpb_CompactionRequest.with {

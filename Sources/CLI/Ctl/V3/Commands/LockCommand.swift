@@ -1,11 +1,12 @@
 import EtcdProto
+import OperatorText
 import SwiftProtobuf
 
 /// The `lock` command: holds a named lock until Ctrl-C, or while a program runs.
 extension V3 {
     enum LockCommand {
         @Sendable static func run(_ invocation: Invocation) async throws {
-            guard let name = invocation.arguments.first else {
+            guard let name = invocation.operands.first else {
                 throw CommandError(usage: "lock takes a lock name argument and an optional command to execute")
             }
             let program = Array(invocation.arguments.dropFirst())
@@ -33,7 +34,7 @@ extension V3 {
             async throws
         {
             var environment = invocation.context.environment
-            environment["ETCD_LOCK_KEY"] = environment["ETCD_LOCK_KEY"] ?? String(decoding: key, as: UTF8.self)
+            environment["ETCD_LOCK_KEY"] = environment["ETCD_LOCK_KEY"] ?? ByteText.text(key)
             environment["ETCD_LOCK_REV"] = environment["ETCD_LOCK_REV"] ?? String(revision)
             try Task.checkCancellation()
             let failure = await withTaskCancellationHandler {
@@ -53,7 +54,7 @@ extension V3 {
         private static let sessionSeconds: Int64 = 60
 
         @Sendable static func run(_ invocation: Invocation) async throws {
-            let arguments = invocation.arguments
+            let arguments = invocation.operands
             let listens = invocation.flags.bool("listen")
             guard arguments.count == 1 || arguments.count == 2 else {
                 throw CommandError(usage: "elect takes one election name argument and an optional proposal argument")
@@ -65,13 +66,13 @@ extension V3 {
             let client = try await invocation.connect()
             let context = invocation.context
             if listens {
-                let prefix = Array("\(arguments[0])/".utf8)
+                let prefix = arguments[0] + [UInt8(ascii: "/")]
                 return try await V3.race(
                     context.waitForInterrupt, { try await printLeaderChanges(prefix, client, invocation) })
             }
             let session = try await Session(client, seconds: sessionSeconds)
             do {
-                try await session.withTurn(in: arguments[0], value: Array(arguments[1].utf8), context: context) {
+                try await session.withTurn(in: arguments[0], value: arguments[1], context: context) {
                     _, state in
                     try invocation.printer.print(range: state)
                     await context.waitForInterrupt()

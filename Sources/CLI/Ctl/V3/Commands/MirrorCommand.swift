@@ -1,5 +1,6 @@
 import EtcdProto
 import FoundationEssentials
+import OperatorText
 import SwiftProtobuf
 import TLS
 
@@ -28,10 +29,10 @@ extension V3 {
             let tls = Encryption(settings: files, isRequired: !flags.bool("dest-insecure-transport"))
             let destination = try await invocation.client(invocation.arguments, tls: tls)
                 .authenticated(as: invocation.credentials(user: text("dest-user"), password: text("dest-password")))
-            let prefix = Array(flags.string("prefix").utf8)
+            let prefix = ByteText.bytes(flags.string("prefix"))
             let mirror = MirrorSync(
                 source: try await invocation.connect(), destination: destination, prefix: prefix,
-                newPrefix: flags.bool("no-dest-prefix") ? [] : text("dest-prefix").map { Array($0.utf8) } ?? prefix,
+                newPrefix: flags.bool("no-dest-prefix") ? [] : text("dest-prefix").map(ByteText.bytes) ?? prefix,
                 maxOperations: Int(clamping: max(flags.int("max-txn-ops"), 1)))
             let console = invocation.console
             try await V3.race(

@@ -70,7 +70,7 @@ extension V3 {
                 $0.rangeEnd = Data(range.end)
             }
             let response = try await invocation.connect().call(.roleRevokePermission, request)
-            let key = arguments[1]
+            let key = String(decoding: invocation.operands[1], as: UTF8.self)
             let end = String(decoding: range.end, as: UTF8.self)
             let subject =
                 end.isEmpty

@@ -6,16 +6,23 @@ import GoCompat
 /// line after each section.
 extension V3 {
     enum TransactionCommand {
+        /// The highest `--max-txn-ops` of a member. A parsed line takes many times its size.
+        private static let maxSectionLines = 500_000
+
         @Sendable static func run(_ invocation: Invocation) async throws {
             try invocation.requireArguments(0, "txn command does not accept argument")
             let client = try await invocation.connect()
+            var totalBytes = 0
             func readSection<Item>(_ prompt: String, _ read: ([UInt8]) throws(CommandError) -> Item) throws -> [Item] {
                 if invocation.flags.bool("interactive") { invocation.console.line(prompt) }
                 var items: [Item] = []
                 while true {
-                    guard let line = invocation.console.readCompleteLine() else { throw inputError("EOF") }
+                    guard let line = try invocation.console.readCompleteLine() else { throw inputError("EOF") }
+                    totalBytes += line.count
+                    guard totalBytes <= InputReader.maxBytes else { throw InputReader.tooLarge("the transaction") }
                     let text = InputLine.trimmed(line)
                     guard !text.isEmpty else { return items }
+                    guard items.count < maxSectionLines else { throw inputError("too many operations in txn request") }
                     items.append(try read(text))
                 }
             }
@@ -24,7 +31,7 @@ extension V3 {
             request.success = try readSection("success requests (get, put, del):", operation)
             request.failure = try readSection("failure requests (get, put, del):", operation)
             let response = try await client.call(.transaction, request)
-            try invocation.printer.print(transaction: response)
+            try invocation.printer.print(transaction: response, withOldNames: !invocation.context.program.isOfEtcd)
         }
 
         /// Parses a `get`, `put` or `del` line, which accepts the same flags as the command.
@@ -43,7 +50,10 @@ extension V3 {
             var operation = Etcdserverpb_RequestOp()
             switch command.name {
             case "get": operation.requestRange = try KeyCommands.rangeRequest(parsed.flags, operands)
-            case "put": operation.requestPut = try KeyCommands.putRequest(parsed.flags, operands) { [] }
+            case "put":
+                operation.requestPut = try KeyCommands.putRequest(parsed.flags, operands) { () throws(CommandError) in
+                    []
+                }
             default: operation.requestDeleteRange = try KeyCommands.deleteRequest(parsed.flags, operands)
             }
             return operation

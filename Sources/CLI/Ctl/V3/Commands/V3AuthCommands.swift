@@ -135,19 +135,28 @@ extension V3 {
                 done: response, response.header, "Role \(names[1]) is revoked from user \(names[0])")
         }
 
-        /// Prompts twice without echo or, with `--interactive=false`, reads the first word of stdin.
+        /// Prompts twice without echo or, with `--interactive=false`, reads one word from stdin.
         private static func newPassword(of name: String, _ invocation: Invocation) throws(CommandError) -> String {
             let console = invocation.console
             guard invocation.flags.bool("interactive") else {
-                return String(decoding: console.readInputLine(), as: UTF8.self).split(whereSeparator: \.isWhitespace)
-                    .first.map(
-                        String.init) ?? ""
+                let words = try Console.password(in: console.readInputLine(.answer)).split(
+                    whereSeparator: \.isWhitespace)
+                // etcdctl takes the first word, which would be a shorter password than the user knows.
+                guard words.count == 1 else {
+                    throw CommandError(
+                        usage: words.isEmpty
+                            ? "empty password"
+                            : "--interactive=false reads one word; for a password with blanks, omit it, and give the line twice"
+                    )
+                }
+                return String(words[0])
             }
-            guard let password = console.readPassword("Password of \(name): ") else {
+            guard let password = try console.readPassword("Password of \(name): ") else {
                 throw CommandError(usage: "failed to ask password: EOF")
             }
             guard !password.isEmpty else { throw CommandError(usage: "empty password") }
-            guard let confirmation = console.readPassword("Type password of \(name) again for confirmation: ") else {
+            guard let confirmation = try console.readPassword("Type password of \(name) again for confirmation: ")
+            else {
                 throw CommandError(usage: "failed to ask password: EOF")
             }
             guard password == confirmation else { throw CommandError(usage: "given passwords are different") }

@@ -108,7 +108,8 @@ extension V3 {
         }
 
         /// - Parameter input: Supplies the value if it is not among the operands.
-        static func putRequest(_ flags: ParsedFlags, _ operands: [[UInt8]], input: () -> [UInt8]) throws(CommandError)
+        static func putRequest(_ flags: ParsedFlags, _ operands: [[UInt8]], input: () throws(CommandError) -> [UInt8])
+            throws(CommandError)
             -> Etcdserverpb_PutRequest
         {
             let usage = "put command needs 1 argument and input from stdin or 2 arguments"
@@ -121,7 +122,7 @@ extension V3 {
                 }
                 request.ignoreValue = true
             } else {
-                let value = operands.count > 1 ? operands[1] : input()
+                let value = try operands.count > 1 ? operands[1] : input()
                 guard operands.count > 1 || !value.isEmpty else { throw CommandError(usage: usage) }
                 request.value = Data(value)
             }

@@ -1,6 +1,7 @@
 import EtcdProto
 import GoCompat
 import NIOPosix
+import OperatorText
 
 /// The v3 `watch` command: prints events as they arrive, and optionally runs a program for each.
 extension V3 {
@@ -91,7 +92,7 @@ extension V3 {
                 guard keys.isEmpty else {
                     throw CommandError(usage: "bad number of arguments (found conflicting environment key)")
                 }
-                keys = [key, environment["ETCDCTL_WATCH_RANGE_END"] ?? ""].filter { !$0.isEmpty }.map { Array($0.utf8) }
+                keys = [key, environment["ETCDCTL_WATCH_RANGE_END"] ?? ""].filter { !$0.isEmpty }.map(ByteText.bytes)
             }
             guard let key = keys.first else { throw CommandError(usage: "bad number of arguments") }
             let isPrefix = words.flags.bool("prefix")
@@ -115,7 +116,7 @@ extension V3 {
             defer { for watch in running { watch.cancel() } }
             while true {
                 // Reading stdin blocks.
-                let input = try await NIOThreadPool.singleton.runIfActive { console.readCompleteLine() }
+                let input = try await NIOThreadPool.singleton.runIfActive { try console.readCompleteLine() }
                 guard let input else {
                     throw CommandError(v3: "Error reading watch request line: EOF", status: CommandError.invalidInput)
                 }
@@ -128,7 +129,7 @@ extension V3 {
                         console.errorLine("Invalid command \(line) (command type or key is not provided)")
                         continue
                     }
-                    let texts = words.dropFirst().map { String(decoding: $0, as: UTF8.self) }
+                    let texts = words.dropFirst().map { ByteText.text($0) }
                     do {
                         let parsed = try LongFlagParser(flags: CommandTable.watchFlags).parse(texts)
                         let operands = parsed.operandPositions.map { words[$0 + 1] }

@@ -50,16 +50,24 @@ private func goLiteral(_ literal: ArraySlice<UInt8>) -> [UInt8] {
 }
 
 extension Etcdserverpb_TxnResponse {
-    /// Go wraps each oneof in another object, named after the generated type.
-    var goJSON: String {
+    /// Go wraps each oneof in another object.
+    ///
+    /// - Parameter withOldNames: Repeats each response under the name of etcdctl 3.4, which docs/stability.md promises
+    ///   to the scripts of `etclitectl`.
+    func goJSON(withOldNames: Bool) -> String {
+        func wrapped(_ json: String, _ name: String, _ oldName: String) -> String {
+            #"{"Response":{"\#(name)":\#(json)\#(withOldNames ? ",\"\(oldName)\":\(json)" : "")}}"#
+        }
         var rest = self
         rest.responses = []
-        let operations = responses.map { operation in
+        let operations: [String] = responses.map { operation in
             switch operation.response {
-            case .responseRange(let range): #"{"Response":{"ResponseRange":\#(range.goJSON)}}"#
-            case .responsePut(let put): #"{"Response":{"ResponsePut":\#(put.goJSON)}}"#
-            case .responseDeleteRange(let deletion): #"{"Response":{"ResponseDeleteRange":\#(deletion.goJSON)}}"#
-            case .responseTxn(let transaction): #"{"Response":{"ResponseTxn":\#(transaction.goJSON)}}"#
+            case .responseRange(let range): wrapped(range.goJSON, "response_range", "ResponseRange")
+            case .responsePut(let put): wrapped(put.goJSON, "response_put", "ResponsePut")
+            case .responseDeleteRange(let deletion):
+                wrapped(deletion.goJSON, "response_delete_range", "ResponseDeleteRange")
+            case .responseTxn(let transaction):
+                wrapped(transaction.goJSON(withOldNames: withOldNames), "response_txn", "ResponseTxn")
             case nil: "{}"
             }
         }

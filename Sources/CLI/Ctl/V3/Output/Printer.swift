@@ -26,7 +26,7 @@ extension V3 {
             switch format {
             case .simple: return console.write(Lines(simple).bytes)
             case .fields: if let fields { return console.write(Lines(fields).bytes) }
-            case .json: return console.style.isTerminal ? console.safeLine(json()) : console.line(json())
+            case .json: return console.line(json())
             case .protobuf: if let protobuf { return console.write(protobuf()) }
             case .table: if let table { return console.out(table()) }
             }
@@ -70,7 +70,7 @@ extension V3.Printer {
         try print(message, simple: { add(result, to: &$0) }, fields: { addFields(result, to: &$0) })
     }
 
-    func print(transaction: Etcdserverpb_TxnResponse) throws(CommandError) {
+    func print(transaction: Etcdserverpb_TxnResponse, withOldNames: Bool) throws(CommandError) {
         try print(
             simple: { lines in
                 lines.add(transaction.succeeded ? "SUCCESS" : "FAILURE")
@@ -84,7 +84,7 @@ extension V3.Printer {
                 lines.add("\"Succeeded\" : \(transaction.succeeded)")
                 for operation in transaction.responses { addFields(operation.response, to: &lines) }
             },
-            json: { transaction.goJSON }, protobuf: { transaction.protobuf })
+            json: { transaction.goJSON(withOldNames: withOldNames) }, protobuf: { transaction.protobuf })
     }
 
     private func add(_ result: Etcdserverpb_ResponseOp.OneOf_Response?, to lines: inout V3.Lines) {
