@@ -196,6 +196,21 @@ struct ConfigFileTests {
         #expect(result.configuration.name == "b", "\(result.stderr)")
     }
 
+    @Test func advertisedClientURLsAreRequiredOnlyOutsideTheFile() {
+        #expect(outcome("listen-client-urls: http://127.0.0.1:1").code == nil)
+        #expect(LaunchResult(["--listen-client-urls=http://127.0.0.1:1"]).code == 1)
+    }
+
+    @Test func onlyEtcdsDurationsAreNumbersOfNanoseconds() {
+        #expect(outcome("scrub-interval: 3600").stderr.contains("such as 90m or 7d"))
+        #expect(outcome("scrub-interval: 0").configuration.scrubIntervalNanoseconds == 0)
+        #expect(outcome("corrupt-check-time: 3600").configuration.settings.duration("corrupt-check-time") == 3600)
+    }
+
+    @Test func tokenThatLooksLikeAnOverflowingFloatIsAString() {
+        #expect(outcome("initial-cluster-token: 7e654321").configuration.clusterName == "7e654321")
+    }
+
     @Test func valueThatDoesNotCountCausesWarning() {
         let expected = "W | etcdmain: a value of \"name\" in the config file is ignored, because the key is repeated"
         #expect(outcome("name: a\nname: b\n").notices.contains(expected))

@@ -19,7 +19,7 @@ struct HostEnvironmentTests {
         let descriptor = open(file, O_WRONLY | O_CREAT, 0o600)
         #expect(write(descriptor, "name: é\n", 9) == 9)
         close(descriptor)
-        #expect(live.readFile(file) == .text("name: é\n"))
+        #expect(live.readFile(file) == .bytes(Array("name: é\n".utf8)))
         #expect(live.list(path) == .names(["c.yml"]))
         #expect(live.list(file) == .failed("not a directory"))
         unlink(file)

@@ -10,7 +10,7 @@ extension HostEnvironment {
         modes: [String: UInt32] = [:]
     ) -> HostEnvironment {
         HostEnvironment(
-            readFile: { path in files[path].map { .text($0) } ?? .failed("no such file or directory") },
+            readFile: { path in files[path].map { .bytes(Array($0.utf8)) } ?? .failed("no such file or directory") },
             list: { directory in directories[directory].map { .names($0) } ?? .missing },
             mode: { modes[$0] },
             resolve: { hosts[$0] },

@@ -29,7 +29,7 @@ struct OptionUnitTests {
     @Test(arguments: [("5m", 300_000), ("1d", 86_400_000), ("7000", 7000), ("500us", 1), ("0s", 0)])
     func timeoutIsConvertedToMilliseconds(text: String, milliseconds: Int) throws {
         var file = ConfigFile()
-        try file.merge("idle-timeout: \(text)")
+        try file.merge(Array("idle-timeout: \(text)".utf8))
         #expect(file.settings.count("idle-timeout") == milliseconds)
     }
 

@@ -94,6 +94,13 @@ struct PrecedenceTests {
         #expect(LaunchResult([], environment: ["\u{feff}ETCD_NAME": "m", "ETCD_NAME": "n"]).configuration.name == "n")
     }
 
+    @Test func variablesOfEtcd04YieldToCurrentAddresses() {
+        let shared = ["ETCD_ADDR": "http://a:1,http://b:1", "ETCD_PEERS": "http://10.0.0.9:2379"]
+        let outcome = LaunchResult(["--initial-cluster=default=http://localhost:2380"], environment: shared)
+        #expect(outcome.code == nil && outcome.configuration.joinPeers.isEmpty, "\(outcome.lines)")
+        #expect(outcome.notices.contains { $0.contains("ETCD_PEERS of etcd 0.4 is ignored") })
+    }
+
     @Test("Every flag has a variable, including hidden flags")
     func everyFlagHasVariable() throws {
         #expect(

@@ -1,5 +1,6 @@
 import Codec
 import Discovery
+import Foundation
 import GoCompat
 import PeerTransport
 import Testing
@@ -13,6 +14,32 @@ struct StartupChecksTests {
         let outcome = LaunchResult(["--auto-compaction-mode=revision", "--auto-compaction-retention=5m"])
         #expect(outcome.code == nil && outcome.configuration.compactionRetention == .all)
         #expect(outcome.notices.contains { $0.contains("compacts nothing in revision mode") })
+    }
+
+    @Test func archiveDirectoryIsNoAddressAndNoWordForAShell() {
+        for path in ["gs://b/p", "s3:b", "me@nas:/export", "~/archive", "$HOME/archive", "\"/mnt/archive\""] {
+            #expect(LaunchResult(["--archive-dir", path]).stderr.contains("--archive-remote"), "\(path)")
+        }
+        for path in ["./s3:b", "/mnt/a:b", "archive/~"] { #expect(LaunchResult(["--archive-dir", path]).code == nil) }
+    }
+
+    @Test func archiveRetentionThatCouldBeMonthsIsRejected() {
+        func start(_ retention: String) -> LaunchResult {
+            LaunchResult(["--archive-dir=a", "--archive-retention", retention])
+        }
+        for text in ["3m", "3m15d"] { #expect(start(text).stderr.contains("180s for minutes, or 90d for months")) }
+        for text in ["0m", "3m0s", "1h30m", "3000ms"] { #expect(start(text).code == nil, "\(text)") }
+    }
+
+    @Test(arguments: [
+        ("pass word", true), ("word\r", false), ("word ", false), ("\u{feff}word", false), ("\tword", false),
+    ])
+    func rootPasswordHasNothingInvisibleAtItsEnds(password: String, isAccepted: Bool) throws {
+        let path = FileManager.default.temporaryDirectory.path + "/etclite-password-\(UUID().uuidString)"
+        try Data(password.utf8).write(to: URL(fileURLWithPath: path))
+        defer { try? FileManager.default.removeItem(atPath: path) }
+        let configuration = LaunchResult(["--auto-join", "--initial-root-password-file", path]).configuration
+        #expect((try? RootPassword.text(configuration)) == (isAccepted ? Array(password.utf8) : nil))
     }
 
     @Test func onlyOurOwnDurationsAcceptDays() {

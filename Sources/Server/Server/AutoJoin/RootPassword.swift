@@ -1,7 +1,9 @@
 import APICommon
 import Auth
+import GoCompat
 import Logging
 import NIOCore
+import OperatorText
 import ReplicaCore
 import ReplicaRuntime
 import StorageFiles
@@ -37,6 +39,14 @@ struct RootPassword: Sendable {
             throw .fatal("\(subject) contains a line break; write it without one, as `printf %s PASSWORD` does")
         }
         guard !password.isEmpty, PasswordHash.rejection(of: password) == nil else { throw unusable(path) }
+        // Nobody would type the carriage return, the blank or the byte order mark that an editor has left.
+        let scalars = String(decoding: password, as: UTF8.self).unicodeScalars
+        for (scalar, verb) in [(scalars.first, "begins"), (scalars.last, "ends")] {
+            guard let scalar, scalar.properties.isWhitespace || SafeText.isUnsafe(scalar) else { continue }
+            throw .fatal(
+                "\(subject) \(verb) with the invisible character U+\(GoFormat.hex(UInt64(scalar.value), width: 4)); "
+                    + "write the password without it, as `printf %s PASSWORD` does")
+        }
         return password
     }
 

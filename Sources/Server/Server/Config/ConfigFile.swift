@@ -31,11 +31,11 @@ struct ConfigFile {
 
     /// Adds the file's values to `settings`.
     ///
-    /// - Parameter text: The contents of the file.
+    /// - Parameter bytes: The contents of the file.
     /// - Throws: `.verification` for invalid YAML or a wrong type, `.plain` for invalid URLs, both with etcd's
     ///   messages.
-    mutating func merge(_ text: String) throws(StartupError) {
-        let documents = try YAMLNode.parse(text)
+    mutating func merge(_ bytes: [UInt8]) throws(StartupError) {
+        let documents = try YAMLNode.parse(bytes)
         guard let root = documents.first else { return }
         guard let mapping = root.isNull ? [] : root.mapping else {
             throw wrongType(root, "Go value of type embed.configYAML")
@@ -204,8 +204,9 @@ struct ConfigFile {
         case .duration, .durationWithDays:
             // A file that etcd accepts may have a unit, under a key that its release does not know.
             if jsonType(node) == .string, OptionValue.validationError(text, option.kind) == nil { return text }
-            // The file has integer nanoseconds, whereas a flag needs a unit.
-            guard jsonType(node) == .number, let nanoseconds = OptionValue.signed(text) else {
+            // etcd's keys have integer nanoseconds, whereas a flag needs a unit. Our own keys need one too: 3600 is
+            // meant as seconds.
+            guard option.kind == .duration, jsonType(node) == .number, let nanoseconds = OptionValue.signed(text) else {
                 throw wrongType(node, target)
             }
             return "\(nanoseconds)ns"

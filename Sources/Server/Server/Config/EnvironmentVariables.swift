@@ -4,6 +4,12 @@ import GoCompat
 struct EnvironmentVariables {
     private let environment: [String: String]
 
+    /// With any of these, the configuration is not one of etcd 0.4.
+    private static let currentAddressOptions: [String] = [
+        "listen-client-urls", "advertise-client-urls", "listen-peer-urls", "initial-advertise-peer-urls",
+        "initial-cluster", "discovery-srv", "discovery-endpoints",
+    ]
+
     init(_ environment: [String: String]) { self.environment = Self.normalized(environment) }
 
     /// The value of an option's variable; nil when it is unset or empty.
@@ -22,9 +28,16 @@ struct EnvironmentVariables {
     /// - Throws: `.verification` for an invalid value.
     func merge(into settings: inout Settings, notices: inout [StartupLogEvent]) throws(StartupError) {
         var known: Set<String> = []
+        let current = Self.currentAddressOptions.first { settings.isGiven($0) || value(of: $0) != nil }
         for option in OptionTable.all.sorted(by: { $0.name < $1.name }) {
             known.formUnion(option.variables)
             for (name, value) in given(option) {
+                // etcd ignores these variables, so clients use some of their names, such as ETCD_PEERS.
+                if let current, OptionTable.legacyNames.contains(option.name) {
+                    let text = "environment variable \(name) of etcd 0.4 is ignored, because --\(current) is set"
+                    notices.log(.warning, text, label: "pkg/flags")
+                    continue
+                }
                 try Self.merge(value, of: option, named: name, into: &settings, notices: &notices)
             }
         }

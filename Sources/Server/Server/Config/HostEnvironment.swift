@@ -6,7 +6,7 @@ import StorageFiles
 /// The file system and network queries that startup makes. Tests substitute in-memory versions.
 package struct HostEnvironment: Sendable {
     package enum FileReadResult: Equatable, Sendable {
-        case text(String)
+        case bytes([UInt8])
         /// The system error in Go's wording, such as `no such file or directory`.
         case failed(String)
     }
@@ -34,12 +34,12 @@ package struct HostEnvironment: Sendable {
         isLocalAddress: System.isLocalAddress, defaultAddress: System.defaultAddress,
         fileDescriptorLimit: System.fileDescriptorLimit)
 
-    func readText(_ path: String) -> String? { if case .text(let text) = readFile(path) { text } else { nil } }
+    func readText(_ path: String) -> String? { (try? requireFile(path)).map { String(decoding: $0, as: UTF8.self) } }
 
     /// Reads a file that an option names.
-    func requireText(_ path: String) throws(StartupError) -> String {
+    func requireFile(_ path: String) throws(StartupError) -> [UInt8] {
         switch readFile(path) {
-        case .text(let text): return text
+        case .bytes(let bytes): return bytes
         case .failed(let reason): throw .verification("open \(path): \(reason)")
         }
     }
@@ -60,22 +60,7 @@ private enum System {
             bytes.append(contentsOf: chunk.prefix(count))
             guard bytes.count <= ConfigFile.maxBytes else { return .failed("larger than 1 MiB") }
         }
-        guard let text = text(bytes) else { return .failed("not UTF-8") }
-        return .text(text)
-    }
-
-    /// Decodes UTF-8 or UTF-16 with an optional byte order mark, as some Windows editors write. YAML allows both (YAML
-    /// 1.2 §5.2).
-    private static func text(_ bytes: [UInt8]) -> String? {
-        if bytes.starts(with: [0xef, 0xbb, 0xbf]) { return String(validating: bytes.dropFirst(3), as: UTF8.self) }
-        let isBigEndian = bytes.starts(with: [0xfe, 0xff])
-        guard isBigEndian || bytes.starts(with: [0xff, 0xfe]), bytes.count % 2 == 0 else {
-            return String(validating: bytes, as: UTF8.self)
-        }
-        let units = stride(from: 2, to: bytes.count, by: 2).map { offset in
-            UInt16(bytes[offset]) << (isBigEndian ? 8 : 0) | UInt16(bytes[offset + 1]) << (isBigEndian ? 0 : 8)
-        }
-        return String(validating: units, as: UTF16.self)
+        return .bytes(bytes)
     }
 
     @Sendable static func mode(_ directory: String) -> UInt32? {

@@ -107,6 +107,7 @@ private struct LaunchAttempt {
     private mutating func readConfigFile(
         _ path: String, ignoring flags: Settings, _ variables: EnvironmentVariables
     ) throws(StartupError) -> Settings {
+        guard ByteText.isPlain(path) else { throw .verification(ByteText.rejection(of: "the value of --config-file")) }
         notices.log(
             .info,
             "Loading server configuration from \(GoFormat.quoted(path)). "
@@ -115,7 +116,7 @@ private struct LaunchAttempt {
         do {
             // The warnings so far are printed before an error too.
             defer { notices += file.notices }
-            try file.merge(hostEnvironment.requireText(path))
+            try file.merge(hostEnvironment.requireFile(path))
         }
         var settings = file.settings
         for option in OptionTable.all where option.name != "config-file" {

@@ -62,7 +62,7 @@ enum LegacyAddresses {
     ) throws(StartupError) -> [EndpointURL] {
         var items = Blanks.items(settings.text("peers"))
         if settings.isGiven("peers-file") {
-            let text = try hostEnvironment.requireText(settings.text("peers-file"))
+            let text = String(decoding: try hostEnvironment.requireFile(settings.text("peers-file")), as: UTF8.self)
             items += Blanks.items(text.split(whereSeparator: \.isNewline).joined(separator: ","))
         }
         var peers: [EndpointURL] = []

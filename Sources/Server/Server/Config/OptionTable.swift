@@ -208,7 +208,8 @@ enum OptionTable {
             "Remote of rclone, such as s3:backups/prod, that receives base snapshots and log segments."),
         Option(
             "archive-retention", .durationWithDays, "0s",
-            "How far back --archive-dir must be restorable, such as 30d; older files are removed. 0 keeps everything."),
+            "How far back --archive-dir must be restorable, such as 30d or 36h; older files are removed. 0 keeps everything."
+        ),
         Option(
             "archive-interval", .durationWithDays, "60s", "Maximum time from a write until it is archived; at least 1s."
         ),

@@ -1,6 +1,7 @@
 import Discovery
 import GoCompat
 import HistoryStore
+import OperatorText
 import PeerTransport
 import V3API
 
@@ -58,9 +59,9 @@ enum StartupChecks {
         try verifyHistory(settings)
     }
 
-    /// Swift replaces the invalid bytes of arguments and variables, after which a path would name another file.
+    /// Arguments and variables are `ByteText`, in which a path with invalid bytes would name another file.
     private static func verifyEncoding(_ settings: Settings) throws(StartupError) {
-        for option in settings.nonDefaultOptions where settings.text(option.name).unicodeScalars.contains("\u{fffd}") {
+        for option in settings.nonDefaultOptions where !ByteText.isPlain(settings.text(option.name)) {
             throw .verification("the value of --\(option.name) is not valid UTF-8. Choose another name or path")
         }
     }
@@ -69,6 +70,11 @@ enum StartupChecks {
         guard settings.duration("archive-retention") == 0 || settings.isGiven("archive-dir") else {
             throw .verification(
                 "--archive-retention applies only to --archive-dir; for other archives, use etcliteutl prune")
+        }
+        if let problem = ArchiveArguments.problem(withDirectory: settings.text("archive-dir"))
+            ?? ArchiveArguments.problem(withRetention: settings.text("archive-retention"), flag: "--archive-retention")
+        {
+            throw .verification(problem)
         }
         if let remote = settings.given("archive-remote") {
             if let problem = Rclone.problem(withRemote: remote) { throw .verification(problem) }
@@ -127,14 +133,15 @@ enum StartupChecks {
         }
     }
 
-    /// Requires `--advertise-client-urls` with `--listen-client-urls`, unless the process is or may become a proxy.
+    /// Requires `--advertise-client-urls` with `--listen-client-urls`, unless the process is or may become a proxy. As
+    /// in etcd, a configuration file need not have it.
     private static func verifyAdvertising(_ settings: Settings) throws(StartupError) {
         let mayBeProxy =
             !["off", ""].contains(settings.text("proxy"))
             || settings.isGiven("discovery") && settings.text("discovery-fallback") != "exit"
-        guard settings.isGiven("listen-client-urls"), !settings.isGiven("advertise-client-urls"), !mayBeProxy else {
-            return
-        }
+        guard settings.isGiven("listen-client-urls"), !settings.isGiven("advertise-client-urls"), !mayBeProxy,
+            settings.source(of: "listen-client-urls") != .file
+        else { return }
         throw .verification(
             "--advertise-client-urls is required when --listen-client-urls is set explicitly",
             further: [

@@ -38,11 +38,14 @@ struct YAMLNode {
         }
     }
 
-    /// Whether go-yaml reads this as an integer or a float.
+    /// Whether go-yaml reads this as an integer or a float. One that overflows, such as the token `5e812345`, is a
+    /// string.
     var isNumber: Bool {
         let number = /[-+]?(0[xX][0-9a-fA-F]+|0[oO][0-7]+|0[bB][01]+|(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?)/
         guard let text = plainText, !text.hasPrefix("_") else { return false }
-        return text.filter { $0 != "_" }.wholeMatch(of: number) != nil
+        let digits = text.filter { $0 != "_" }
+        return digits.wholeMatch(of: number) != nil
+            && (digits.contains(where: "xXoObB".contains) || Double(digits)?.isFinite == true)
     }
 
     /// The decimal form of a float that is a whole number, such as `8.589934592e+09`, which Helm writes for large
@@ -56,9 +59,9 @@ struct YAMLNode {
 
     private var plainText: String? { scalar.flatMap { $0.isPlain ? $0.string : nil } }
 
-    /// Parses a stream into its documents.
-    static func parse(_ text: String) throws(StartupError) -> [YAMLNode] {
-        let reader = try Reader(text)
+    /// Parses a stream into its documents. libyaml reads UTF-8 and, after a byte order mark, UTF-16.
+    static func parse(_ bytes: [UInt8]) throws(StartupError) -> [YAMLNode] {
+        let reader = try Reader(bytes)
         _ = try reader.next()
         var documents: [YAMLNode] = []
         while try reader.next().type == YAML_DOCUMENT_START_EVENT, let root = try reader.node(depth: 1) {
@@ -109,10 +112,10 @@ struct YAMLNode {
         /// Bounds the work of merge keys, which aliases can multiply.
         private var mergeBudget = 100_000
 
-        init(_ text: String) throws(StartupError) {
+        init(_ bytes: [UInt8]) throws(StartupError) {
             // One more byte, so that empty input has an address too.
-            input = .allocate(capacity: text.utf8.count + 1)
-            _ = input.initialize(from: text.utf8)
+            input = .allocate(capacity: bytes.count + 1)
+            _ = input.initialize(from: bytes)
             guard yaml_parser_initialize(parser) == 1 else { throw syntaxError("out of memory") }
             yaml_parser_set_input_string(parser, input.baseAddress, input.count - 1)
         }

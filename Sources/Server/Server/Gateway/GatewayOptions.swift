@@ -93,7 +93,7 @@ enum GatewayLaunch: Equatable {
 extension GatewayOptions {
     fileprivate init(_ flags: ParsedFlags) throws(FlagError) {
         self.init()
-        if flags.given.contains("endpoints") { endpoints = Blanks.items(flags.string("endpoints")) }
+        if flags.given.contains("endpoints") { endpoints = Blanks.endpoints(flags.string("endpoints")) }
         if flags.given.contains("listen-addr") { listenAddress = flags.string("listen-addr") }
         discoveryDomain = flags.string("discovery-srv")
         discoveryServiceName = flags.string("discovery-srv-name")

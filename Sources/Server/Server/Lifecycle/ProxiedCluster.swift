@@ -84,8 +84,8 @@ struct ProxyClusterFile: Sendable {
     ///   than before.
     func read() throws(StartupError) -> [String]? {
         switch HostEnvironment.live.readFile(path) {
-        case .text(let text):
-            if let content = try? CheckedJSON.decode(Content.self, from: text.utf8) { return content.PeerURLs }
+        case .bytes(let bytes):
+            if let content = try? CheckedJSON.decode(Content.self, from: bytes) { return content.PeerURLs }
             throw .fatal(
                 "cluster file \(path) cannot be read; remove it to make the proxy use the cluster given by the flags. To do so, run: rm \(NextStep.quoted(path))"
             )
