@@ -54,7 +54,8 @@ struct ArchiveRestoreTests {
             try index(.revision(Int64(state.keysIndex)), .v2)
                 == log.states.firstIndex { $0.keysIndex == state.keysIndex })
         #expect(failure { try index(.index(61)) }.contains("ends before that point in time"))
-        #expect(failure { try index(.time(ModelLog.time(-5))) }.contains("the cluster is younger"))
+        let early = failure { try index(.time(ModelLog.time(-5))) }
+        #expect(early.contains("the cluster is younger") && !early.contains("fetch"), "\(early)")
     }
 
     @Test func membersRestoredFromDifferentFilesJoinOneCluster() throws {

@@ -165,11 +165,12 @@ extension ArchivedTimeline {
             position = try history.position(at: history.index(at: moment, in: space, followedBy: sequel))
         } catch {
             switch error {
-            case .notRetained: throw rejection("the archive does not have the state at that point in time")
+            case .notRetained:
+                throw rejection("the archive does not have the state at that point in time", mayLackEnd: false)
             case .notYet(let last):
                 throw rejection(
                     "the archive ends before that point in time, at \(last.label) and revision \(last.revision)")
-            case .unclearTime(let unclear): throw rejection(unclear.message)
+            case .unclearTime(let unclear): throw rejection(unclear.message, mayLackEnd: unclear.reason == .pastEnd)
             case .unreadable(let reason): throw rejection(reason)
             }
         }
@@ -186,10 +187,12 @@ extension ArchivedTimeline {
     }
 
     /// An error that says what the archive lacks, and what it can restore.
-    fileprivate func rejection(_ problem: String) -> StorageError {
+    ///
+    /// - Parameter mayLackEnd: False if later files would not help. Missing files are then blamed only for a defect.
+    fileprivate func rejection(_ problem: String, mayLackEnd: Bool = true) -> StorageError {
         do {
             return try describedOutline().rejection(
-                problem, unreadableStart: unreadableStart, remedyForGaps: remedyForGaps)
+                problem, unreadableStart: unreadableStart, remedyForGaps: remedyForGaps, mayLackEnd: mayLackEnd)
         } catch { return error }
     }
 }
@@ -204,7 +207,9 @@ extension HistoryExtent {
             ? .unknown : .unreadable("the archive continues after \(end.label), but those entries cannot be read")
     }
 
-    fileprivate func rejection(_ problem: String, unreadableStart: StorageError?, remedyForGaps: [String])
+    fileprivate func rejection(
+        _ problem: String, unreadableStart: StorageError?, remedyForGaps: [String], mayLackEnd: Bool
+    )
         -> StorageError
     {
         let errors = [unreadableStart].compactMap { $0 } + unreadable.map(\.error)
@@ -218,8 +223,9 @@ extension HistoryExtent {
                 "\(path): \(problem)\n  restorable with the present space: \(restorableText)\n\(full.commandMessage)")
         }
         let fetch = "fetch the missing files from another copy of the archive, or from a member's history directory"
+        let alternative: String = mayLackEnd || !gaps.isEmpty || !errors.isEmpty ? ", or \(fetch)" : ""
         let remedy =
-            restorable.last.map { "Choose a restorable state, such as --to \($0.end.index), or \(fetch)" }
+            restorable.last.map { "Choose a restorable state, such as --to \($0.end.index)\(alternative)" }
             ?? "To restore, \(fetch)"
         let merge = gaps.isEmpty ? "" : remedyForGaps.map { "; " + $0 }.joined()
         return .rejected("\(path): \(problem)\n" + facts.map { "  \($0)\n" }.joined() + remedy + merge)
