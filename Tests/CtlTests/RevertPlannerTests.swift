@@ -83,9 +83,11 @@ struct RevertPlannerTests {
 
     @Test func keyWhoseLeaseOrTTLEndedIsSkippedUnlessRequested() {
         let options = RevertPlanner.Options(lastOverwritableIndex: Self.until, restoresExpired: true)
+        let both = RevertPlanner.Options(lastOverwritableIndex: Self.until, restoresExpired: true, changesLocks: true)
         for live in [file("1", lease: 1), file("1", ttl: 1)] {
+            #expect(status(live, nil, options) == .lock)
             #expect(
-                plan([("/k", live, nil)], options) == [RevertStep(key: Array("/k".utf8), current: nil, target: live)])
+                plan([("/k", live, nil)], both) == [RevertStep(key: Array("/k".utf8), current: nil, target: live)])
         }
         for ended in [file("1", lease: 2), file("1", ttl: 0)] {
             #expect(status(ended, nil) == .expired)
@@ -95,10 +97,29 @@ struct RevertPlannerTests {
         }
     }
 
+    private var forced: RevertPlanner.Options { .init(lastOverwritableIndex: Self.until, changesLocks: true) }
+
+    @Test func keyThatMayBeALockIsWrittenOnlyWithForce() {
+        let held = [file("2", lease: 3), file("2", ttl: 10)]
+        let earlier = [nil, file("1"), file("1", lease: 1), file("1", ttl: 5)]
+        for (before, after) in earlier.flatMap({ before in held.map { (before, $0) } }) {
+            #expect(status(before, after) == .lock && status(before, after, forced) == .planned)
+        }
+        #expect(status(file("1", lease: 1), file("2", lease: 1)) == .planned)
+        #expect(status(file("1", lease: 1), file("2")) == .planned)
+        let restoring = RevertPlanner.Options(lastOverwritableIndex: Self.until, restoresExpired: true)
+        #expect(status(file("1", lease: 2), file("2", lease: 3), restoring) == .lock)
+    }
+
+    @Test func directoryStaysWithTheLockThatItContains() {
+        let steps = plan([("/a", nil, directory), ("/a/l", nil, file("1", ttl: 10)), ("/a/x", nil, file("1"))])
+        #expect(keys(steps) == ["/a", "/a/l", "/a/x"] && steps.map(\.status) == [.lock, .lock, .planned])
+    }
+
     @Test func refreshIsNotUndoneButAShortenedTTLIs() {
         #expect(status(file("1", ttl: 10), file("1", ttl: 60)) == nil)
-        #expect(status(file("1", ttl: 60), file("1", ttl: 10)) == .planned)
-        #expect(status(file("1"), file("1", ttl: 10)) == .planned)
+        #expect(status(file("1", ttl: 60), file("1", ttl: 10), forced) == .planned)
+        #expect(status(file("1"), file("1", ttl: 10), forced) == .planned)
         #expect(status(file("1", ttl: 60), nil, later: change("/k", nil, file("1", ttl: 59))) == .alreadyReverted)
     }
 

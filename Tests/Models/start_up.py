@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from harness import NETWORK, SCRATCH, Client, Member, b64, ports, start_cluster, until, utl
 
 # A member that serves is described by its keys (new: none), and by what has happened to it. OUTCOMES has the other words;
-# an exclamation mark stands for an error. This is also what release 1.2.0 does.
+# an exclamation mark stands for an error.
 EXPECTED = """
 flags           missing     empty       half-created  without-log  member      proxy      etcd      corrupt
 alone           new         new         new           !remains     old         proxy      !etcd     old+healed
@@ -25,9 +25,11 @@ discovery-v3    new         new         new           !remains     old         d
 srv             !dns        !dns        !dns          !dns         old         !dns       !etcd     old+healed
 peers           !peers      !peers      !peers        !remains     old         proxy      !etcd     old+healed
 proxy           proxy       proxy       !name         proxy        old         proxy      !etcd     old+healed
-import          new         new         new           !remains     old         proxy      imported  old+healed
+import          !nothing    !nothing    !nothing      !nothing     old         proxy      imported  old+healed
 force           new+forced  new+forced  new+forced    !remains     old+forced  proxy      !etcd     old+healed+forced
 auto-join       new         new         new           !remains     old         proxy      !etcd     old+healed
+import-join     !nothing    !nothing    !nothing      !remains     old         proxy      imported  old+healed
+import-restore  file        file        file          !remains     old         proxy      imported  old+healed
 auto-join-2     others      others      others        !remains     old         proxy      !etcd     old+healed
 restore-file    file        file        file          !remains     old         proxy      !etcd     old+healed
 restore-remote  remote      remote      remote        !remains     old         proxy      !etcd     old+healed
@@ -47,6 +49,7 @@ OUTCOMES = {
     "!dns": ("error setting up initial cluster", True),
     "!remains": ("the member cannot start without its log", True),
     "!etcd": ("holds files of etcd", True),
+    "!nothing": ("--import-etcd found nothing to import", True),
     "!flags": ("--initial-restore needs --auto-join", True),
 }
 
@@ -141,6 +144,8 @@ FLAGS = {
     "import": lambda member: [alone(member), "--import-etcd"],
     "force": lambda member: [alone(member), "--force-new-cluster"],
     "auto-join": lambda member: [alone(member), "--auto-join"],
+    "import-join": lambda member: [alone(member), "--import-etcd", "--auto-join"],
+    "import-restore": lambda member: [alone(member), "--import-etcd", "--auto-join", f"--initial-restore={SCRATCH}/backup.db"],
     "auto-join-2": lambda member: [with_other(member), "--auto-join"],
     "restore-file": lambda member: [alone(member), "--auto-join", f"--initial-restore={SCRATCH}/backup.db"],
     "restore-remote": lambda member: [alone(member), *restoring_from(shutil.copytree(SCRATCH + "/bucket", member.dir + ".bucket"))],

@@ -69,6 +69,24 @@ struct EditTests {
         operations(try patches(earlier).values).dropLast()
     }
 
+    @Test(arguments: ["", "\u{78}\u{01}"])
+    func patchNamesNoFieldByItsNumber(unknown: String) throws {
+        func field(_ number: UInt8, _ text: String) -> String { store.field(number, text) }
+        func write(_ body: String) {
+            let type = field(1, field(1, "v1") + field(2, "Service"))
+            store.write("services/specs/n/s", "k8s\0" + type + field(2, field(1, field(5, "u")) + field(2, body)))
+        }
+        // A port, which may have a field 15, and a selector whose key only looks like a number.
+        write(field(1, field(1, "web") + unknown) + field(2, field(1, "80") + field(2, "a")))
+        write("")
+        let edit = try #require(log(after: 1).edited.compactMap { ObjectEdit($0) }.first)
+        if unknown.isEmpty {
+            #expect(try patches(edit).values?.line.contains(#""80":"a""#) == true)
+        } else {
+            #expect(throws: ObjectEdit.Conflict.unknownField(number: "15")) { try patches(edit) }
+        }
+    }
+
     @Test func statusIsLeftOutAndAControllersWriteIsListedButLeft() {
         put("'image':1,'replicas':1,'status':1")
         put("'image':2,'replicas':1,'status':2", by: ["ci": "'f:image':{}"])

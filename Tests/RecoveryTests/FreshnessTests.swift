@@ -69,6 +69,15 @@ struct FreshnessTests {
         #expect(isDoubtful == (logEnd == 5))
     }
 
+    @Test(arguments: [true, false])
+    func backupOfAStoppedMemberIsDoubtfulIfItOmitsAWrite(isWrite: Bool) throws {
+        let log = Array(payloads.prefix(4)) + [.empty, isWrite ? MemberFixture.put("5") : .empty]
+        let member = try MemberFixture(scratch("data"), log, commit: 4, applied: 4)
+        #expect(try Restore.backUp(member.path, into: scratch("copy")).isDoubtful == isWrite)
+        #expect(try EtcdExport.run(member.path, to: scratch("export")).isDoubtful == isWrite)
+        #expect(try SavedSnapshot(member.path + "/member/snap/db").isDoubtful == isWrite)
+    }
+
     @Test func viewWithACatalogDoesNotOpenClosedSegmentsAgain() throws {
         let directory = try ArchivingMember(scratch("data"), ModelLog()).directory
         let catalog = SegmentCatalog(directory: directory.history)

@@ -43,6 +43,28 @@ struct RestoreIdentityTests {
         #expect(clusters.count == histories.count)
     }
 
+    @Test func defaultBumpFollowsTheClockOnlyForASoleMemberAndSparesEtcdsFiles() throws {
+        let startOf2027: Int64 = 1_798_761_600_000_000_000
+        var count = 0
+        func revision(_ source: String, afterSeconds seconds: Int64 = 0, isAlone: Bool = true) throws -> Int64 {
+            var restore = Restore(name: "a", peerURLs: urls["a"], otherMembers: isAlone ? [:] : urls, token: "t")
+            restore.bumpTime = startOf2027 + seconds * 1_000_000_000
+            count += 1
+            _ = try restore.run(scratch(source), into: scratch("new\(count)"))
+            return try DirectoryStatus(scratch("new\(count)")).revisions.current
+        }
+        _ = try Backup.make(of: directory("source", []), to: scratch("backup"))
+        let first = try revision("backup")
+        #expect(try first > 1_000_000_000_000 && revision("backup", afterSeconds: 1) == first + 50_000)
+        // A backup of the restored cluster.
+        _ = try Backup.make(of: scratch("new1"), to: scratch("second"))
+        #expect(try revision("second", afterSeconds: 2) < revision("second", afterSeconds: 3))
+        #expect(try revision("second", afterSeconds: -5) == first + 1_000_000_000)
+        #expect(try revision("backup", isAlone: false) == 1_000_000_002)
+        _ = try EtcdExport.run(scratch("backup"), to: scratch("etcd"))
+        #expect(try revision("etcd") == 2)
+    }
+
     @Test func bumpRaisesRevisionOfEmptyStore() throws {
         let source = try MemberFixture(scratch("source"), [MemberFixture.add(1)], commit: 1, applied: 1)
         _ = try Backup.make(of: source.path, to: scratch("backup"))

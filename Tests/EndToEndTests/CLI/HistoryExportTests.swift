@@ -77,6 +77,8 @@ struct HistoryExportTests {
         let partial = try Run(Program.offlineTool, command + [testDir("partial")])
         #expect(!partial.succeeded && partial.text.contains("The last readable state"))
         #expect(try query(testDir("partial"), "select key from history").contains("/first"))
+        let all = try Run(Program.offlineTool, ["history", archive, "", "--prefix", "--v3"])
+        #expect(all.termination == .exit(1) && all.text.contains("/first"), "\(all.text)")
     }
 
     @Test func interruptedCommandLeavesNothing() throws {

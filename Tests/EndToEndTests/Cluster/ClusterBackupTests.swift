@@ -9,8 +9,8 @@ struct ClusterBackupTests {
     init() throws { testDir = try TestDirectory() }
 
     /// Runs each command that downloads a backup.
-    private func backUp(_ member: LocalCluster.Member) throws -> [Run] {
-        let target = testDir(UUID().uuidString)
+    private func backUp(_ member: LocalCluster.Member, as name: String = UUID().uuidString) throws -> [Run] {
+        let target = testDir(name)
         let endpoint = ["--endpoints", member.clientURL]
         return [
             try Run(Program.offlineTool, ["backup", target + ".db"] + endpoint),
@@ -21,7 +21,7 @@ struct ClusterBackupTests {
         ]
     }
 
-    @Test func backupWithoutQuorumWarnsAndDoesNotCountAsRecent() throws {
+    @Test func backupWithoutQuorumIsKeptButFailsAndDoesNotCountAsRecent() throws {
         // A base snapshot of the history would count as a backup.
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir, flags: ["--history-retention=0"])
         try cluster.start()
@@ -32,9 +32,15 @@ struct ClusterBackupTests {
         }
 
         for other in others { other.kill() }
-        for run in try backUp(member) {
-            #expect(run.succeeded, "\(run.text)")
-            #expect(run.text.contains(warning))
+        try Files.write([1], to: testDir("stale.snapshot"))
+        for run in try backUp(member, as: "stale") + [
+            Program.etcliteutl("backup", member.directory, testDir("files.db"))
+        ] {
+            #expect(run.termination == .exit(1) && run.text.contains(warning), "\(run.text)")
+        }
+        #expect(try Files.read(testDir("stale.snapshot")) == [1])
+        for name in ["stale.db", "stale.snapshot.doubtful-1", "stale", "files.db"] {
+            #expect(try Program.etcliteutl("verify", testDir(name)).succeeded, "\(name)")
         }
         try member.awaitLog(warning)
         #expect(try !hasRecentBackup())
@@ -43,5 +49,6 @@ struct ClusterBackupTests {
         #expect(
             try eventually(within: 60) { try backUp(member).allSatisfy { $0.succeeded && !$0.text.contains(warning) } })
         #expect(try eventually { try hasRecentBackup() })
+        #expect(try Program.etcliteutl("backup", member.directory, testDir("healthy.db")).succeeded)
     }
 }

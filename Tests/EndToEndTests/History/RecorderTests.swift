@@ -415,5 +415,38 @@ final class RecorderTests {
         try control("put a c")
         try catchUp(to: 4)
         #expect(!log.contains("trying again"), "\(log)")
+
+        try tool("backup", directory, testDir("recorded.db"))
+        try tool("verify", testDir("recorded.db"))
+        recorder?.send(SIGTERM)
+        try #require(recorder?.wait(seconds: 30) == .exit(0))
+        let ways = [
+            ["restore", testDir("recorded.db"), "--into"], ["replay", directory, "--to", "@2", "--into"],
+            ["restore", "--archive", directory + "/member/history", "--into"], ["salvage", directory, "--into"],
+            ["export", directory],
+        ]
+        for (number, way) in ways.enumerated() {
+            let words = way + [testDir("open-\(number)")]
+            let rejected = try Run(Program.offlineTool, words)
+            #expect(rejected.termination == .exit(1) && rejected.text.contains("--without-auth"), "\(rejected.text)")
+            #expect(try Run(Program.offlineTool, words + ["--without-auth"]).succeeded, "\(way)")
+        }
+        // The consent is given once.
+        try tool("export", testDir("open-0"), testDir("again.db"))
+    }
+
+    @Test("Authentication is noted when it is turned on during a recording")
+    func laterAuthenticationIsNoted() throws {
+        try startEtcd(["--bcrypt-cost", "4"])
+        try record(["--user", "root:root"])
+        try catchUp()
+        try tool("export", directory, testDir("open.db"))
+        try call("auth/user/add", ["name": "root", "password": "root"])
+        try call("auth/user/grant", ["user": "root", "role": "root"])
+        try call("auth/enable", [:])
+        #expect(
+            try eventually {
+                try Program.etcliteutl("export", directory, testDir(UUID().uuidString)).text.contains("--without-auth")
+            }, "\(log)")
     }
 }

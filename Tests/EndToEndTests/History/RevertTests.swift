@@ -185,7 +185,12 @@ struct RevertTests {
         let to = try store.index()
         try store.ctl("del", "/app/", "--prefix")
         try store.ctl("lease", "revoke", "2")
-        let run = try store.revert(["/app/", "--to", to], answering: "y") { try store.ctl("lease", "revoke", "3") }
+        let plain = try store.revert("/app/", "--to", to, "--yes")
+        #expect(plain.succeeded && plain.text.contains("1 skipped as expired, 2 skipped as locks"), "\(plain.text)")
+        let run = try store.revert(["/app/", "--to", to, "--force"], answering: "y") {
+            try store.ctl("lease", "revoke", "3")
+        }
+        #expect(run.text.contains(/To undo it, run: .* --force-until \d+/), "\(run.text)")
         #expect(run.termination == .exit(0) && run.text.contains("its lease 0000000000000002 is gone"), "\(run.text)")
         #expect(run.text.contains("1 restored, 2 skipped as expired"), "\(run.text)")
         #expect(try store.values() == ["/app/k1": "v"])
@@ -193,6 +198,25 @@ struct RevertTests {
         #expect(try store.revert("/app/", "--to", to, "--restore-expired", "--yes").succeeded)
         try store.ctl("lease", "revoke", "1")
         #expect(try store.values() == ["/app/k2": "v", "/app/k3": "v"])
+    }
+
+    @Test func previewShowsThePartOfALongValueThatDiffers() throws {
+        let store = try RevertFixture()
+        let start = String(repeating: "x", count: 5000)
+        try store.put(["/text": start + "old", "/json": #"{"a":"\#(start.prefix(80))","limit":1}"#])
+        let to = try store.index()
+        try store.put(["/text": start + "new", "/json": #"{"a":"\#(start.prefix(80))","limit":2}"#])
+        let text = try store.revert("/", "--to", to, "--dry-run").text
+        for pattern in [/-.*xnew/, /\+.*xold/, /- +"limit": 2/, /\+ +"limit": 1/] {
+            #expect(text.contains(pattern), "\(text)")
+        }
+    }
+
+    @Test func largeFileIsNoPlanAndIsNotRead() throws {
+        let store = try RevertFixture()
+        let file = store.testDir("large")
+        try #require(try Run("truncate", ["-s", "1T", file]).succeeded)
+        #expect(try store.revert("/", "--to", "1", "--plan", file).text.contains("is not a complete plan"))
     }
 
     @Test func userRevertsOnlyWhatTheyMayReadAndWrite() throws {

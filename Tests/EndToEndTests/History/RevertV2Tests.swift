@@ -22,7 +22,8 @@ struct RevertV2Tests {
         _ = try watcher.watch("/app/sub/b", "")
 
         #expect(try store.revert("/app/", "--to", to, "--dry-run").text.contains("For the v2 key tree, add --v2."))
-        let run = try store.revert("/app/", "--v2", "--to", to, "--yes")
+        #expect(try store.revert("/app/", "--v2", "--to", to, "--dry-run").text.contains("skip      /app/ttl  "))
+        let run = try store.revert("/app/", "--v2", "--to", to, "--yes", "--force")
         #expect(run.succeeded, "\(run.text)")
         #expect(try store.nodes() == before)
         #expect(try watcher.nextEvent()?.node?.value == "v+ &")
@@ -32,6 +33,17 @@ struct RevertV2Tests {
         // The keys of the first run are not conflicts; the one that was deleted since is.
         let again = try store.resume(from: run.text)
         #expect(again.text.contains("Nothing to write: 9 already reverted, 1 conflict."), "\(again.text)")
+    }
+
+    @Test func portWithoutTheV2APIIsRejectedBeforeThePreview() throws {
+        let store = try RevertFixture()
+        let to = try store.index()
+        try store.v2.put("/a", "wrong")
+        try store.server.stop()
+        try store.server.respawn(moreFlags: ["--listen-client-http-urls", "http://127.0.0.1:\(try Ports.free())"])
+        try #require(try eventually { try store.revert("/a", "--v2", "--to", to, "--dry-run").succeeded })
+        let run = try store.revert("/a", "--v2", "--to", to, "--yes")
+        #expect(run.text.contains("--listen-client-http-urls") && !run.text.contains("Preview"), "\(run.text)")
     }
 
     @Test func directoryWithALaterKeyStays() throws {

@@ -50,6 +50,50 @@ struct PointInTimeRestoreTests {
         throw Failure("the watch ended without a response")
     }
 
+    @Test func restoreAndReplayRepeatNoRevision() throws {
+        _ = try succeed("backup", server.directory, testDir("backup.db"))
+        var seen: Int64 = 11
+        let restore = ["restore", testDir("backup.db")]
+        for (number, command) in [restore, restore, ["replay", server.directory, "--to", "@4"]].enumerated() {
+            try #require(try Run(Program.offlineTool, command + ["--into", testDir("new\(number)")]).succeeded)
+            let status = try succeed("status", testDir("new\(number)"), "--json")
+            let revision = try #require(status.firstMatch(of: /"revision":(\d+)/).flatMap { Int64($0.1) })
+            #expect(revision > seen, "\(command)")
+            seen = revision
+        }
+    }
+
+    @Test func timeChoosesItsTimelineUnlessItsWritesWereGivenUp() throws {
+        func live(in directory: String, writing values: [String]) throws -> [String] {
+            let member = try Server(testDir(directory), flags: ["--archive-dir", testDir("archive")])
+            for value in values { try #require(try V3JSONClient(port: member.port).put("/t", value) != nil) }
+            try member.stop()
+            let lines = try succeed("history", member.directory, "/t", "--v3", "--json")
+            return lines.matches(of: /"time":"([^"]+)"/).map { String($0.1) }
+        }
+        func restore(to time: String) throws -> Run {
+            try Program.etcliteutl("restore", "--archive", testDir("archive"), "--to", time, "--dry-run")
+        }
+        let old = try live(in: "old", writing: ["early", "kept", "given up", "given up too"])
+        _ = try succeed("restore", "--archive", testDir("archive"), "--to", "@3", "--data-dir", testDir("new"))
+        let new = try live(in: "new", writing: ["later"])
+        for (time, revision) in [(old[0], "2"), (try #require(new.last), "1000000004")] {
+            let run = try restore(to: time)
+            #expect(run.succeeded && run.text.contains(" \(revision), bumped"), "\(run.text)")
+        }
+        #expect(try restore(to: old[2]).text.contains("has 2 timelines"))
+    }
+
+    @Test(arguments: [SIGINT, SIGTERM, SIGHUP, SIGPIPE])
+    func signalRemovesTheUnfinishedDirectoryAndItsParents(signal: Int32) throws {
+        let command = try Child(
+            Program.offlineTool, ["restore", "--archive", archive, "--data-dir", testDir("parent/new")],
+            environment: ["ETCLITE_FAILPOINT": "restore.replayed:600000ms"], output: testDir("restore.log"))
+        try #require(eventually { Files.exists(testDir("parent/new.partial/member/tree.db")) }, "\(command.text)")
+        command.send(signal)
+        #expect(command.wait(seconds: 60) == .signal(signal) && !Files.exists(testDir("parent")), "\(command.text)")
+    }
+
     @Test func restoredClusterKeepsOldRevisionsAndRejectsDiscardedOnes() throws {
         let preview = try succeed(
             "restore", "--archive", archive, "--to", "@7", "--data-dir", testDir("dry"), "--dry-run")

@@ -142,6 +142,9 @@ struct AuthMigrationTests {
         }
         try Self.stop(etcd)
         #expect(try Program.etcliteutl("restore", etcd.directory, "--data-dir", testDir("new")).succeeded)
+        let export = ["export", testDir("new"), testDir("open.db")]
+        #expect(try Run(Program.offlineTool, export).text.contains("--without-auth") && !Files.exists(export[2]))
+        #expect(try Run(Program.offlineTool, export + ["--without-auth"]).succeeded)
         let server = try Server(testDir("new"))
         let client = server.client()
         #expect(try client.get("/public").status == 404 && client.get("/app/a").status == 401)

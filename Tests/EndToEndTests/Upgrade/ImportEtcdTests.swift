@@ -307,6 +307,7 @@ struct ImportEtcdTests {
         try last.stop(SIGKILL)
         try second.spawnImport()
         #expect(try first.keys() == keys && second.keys() == keys)
+        try second.member.awaitLog("member/snap/db has no keys")
         // The missing member does not lower the cluster version.
         #expect(try first.member.client().request("GET", "/version").text.contains(#""etcdcluster":"3.7."#))
         try first.put(40..<45)
@@ -316,6 +317,8 @@ struct ImportEtcdTests {
         // Its data directory was not mounted.
         try FileManager.default.moveItem(atPath: last.directory, toPath: testDir("copy"))
         try last.spawnImport()
+        try last.expectRejection("found nothing to import")
+        try last.member.spawn(bootstrapFlags: last.flags)
         try last.expectRejection("was imported from etcd, but this data directory is empty")
         Files.remove(last.directory)
 
@@ -512,12 +515,12 @@ struct ImportEtcdTests {
         #expect(try node.keys() == keys)
     }
 
-    @Test("On an empty directory, the flag only causes a warning")
-    func emptyDirectoryBootstraps() throws {
+    @Test("On an empty directory, the flag bootstraps no cluster")
+    func emptyDirectoryIsRejected() throws {
         let testDir = try TestDirectory()
         let node = try Node("a", in: testDir)
         try node.spawnImport()
-        #expect(try node.keys().isEmpty && Files.names(node.directory) == ["member"])
-        #expect(eventually(within: 20) { node.member.log.contains("starts EMPTY") })
+        try node.expectRejection("found nothing to import")
+        #expect(Files.names(node.directory).isEmpty)
     }
 }

@@ -24,7 +24,10 @@ struct ImportNetworkTests {
                 environment: ["TMPDIR": testDir.path])
         }
         let passing = try dryRun(behindProxies: ["b"])
-        for text in ["\(urls[0])) can be dialed", "warning: an HTTP proxy", "--snapshot-format etcd"] {
+        for text in [
+            "\(urls[0])) can be dialed", "warning: an HTTP proxy", "--snapshot-format etcd",
+            "etcliteutl backup DATA-DIR FILE",
+        ] {
             #expect(passing.succeeded && passing.text.contains(text), "\(passing.text)")
         }
         let failing = try dryRun(behindProxies: ["a", "b"])

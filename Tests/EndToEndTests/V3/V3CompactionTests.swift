@@ -136,6 +136,8 @@ struct V3CompactionTests {
         let body = response[try #require(response.firstRange(of: Array("\r\n\r\n".utf8))).upperBound...]
         try Files.write(Array(body), to: testDir("backup.db"))
         #expect(try Program.sqlite3(testDir("backup.db"), "SELECT count(*) FROM revisions").text == "30\n")
+        // A write would void the checksums of the bytes as they were sent.
+        #expect(try Run("sqlite3", [testDir("backup.db"), "ANALYZE"]).text.contains("readonly"))
         let restore = try Program.etcliteutl("restore", testDir("backup.db"), "--data-dir", testDir("restored"))
         #expect(restore.succeeded, "\(restore.text)")
         #expect(eventually { transfers().isEmpty })
