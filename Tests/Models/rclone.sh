@@ -5,7 +5,7 @@
 #   downloads   gets the name of each file that a tool, and not a member, asks for
 #   hold        a call waits while it matches this pattern
 #   fault       a call fails if it matches this pattern
-#   unreadable  the files with these names are listed, but cannot be downloaded
+#   unreadable  the files with these names are listed, but their downloads break off
 #   write-once  if it exists, no file is replaced
 here=${0%/*}
 call="$* by ${MEMBER_NAME:-a tool}"
@@ -25,7 +25,7 @@ if matches fault; then refuse "the store is down"; fi
 case $call in
 "copyto store:"*)
     [ -n "$MEMBER_NAME" ] || echo "${2##*/}" >>"$here/downloads"
-    if grep -qxF "${2##*/}" "$here/unreadable"; then refuse "the file is not available"; fi
+    if grep -qxF "${2##*/}" "$here/unreadable"; then refuse "Failed to copyto: unexpected EOF"; fi
     ;;
 "copy store:"*)
     [ -n "$MEMBER_NAME" ] || cat "$last" >>"$here/downloads"

@@ -65,6 +65,8 @@ package struct ChildProgram {
         let messages = try makeChannel()
         defer { for end in messages { close(end) } }
         let pid = try spawn(output: separatesOutput ? output[1] : messages[1], messages: messages[1])
+        ScratchPaths.add(writer: pid)
+        defer { ScratchPaths.release(writer: pid) }
         let start = SuspendingClock.now
         var outcome = Outcome()
         var hasEnded = false
@@ -157,10 +159,15 @@ package struct ChildProgram {
         let variables: [UnsafeMutablePointer<CChar>?] = (environment ?? []).map { strdup($0) }
         defer { for text in words + variables { free(text) } }
         var pid: pid_t = 0
-        let result =
-            environment == nil
-            ? posix_spawn(&pid, arguments[0], &actions, &attributes, words + [nil], environ)
-            : posix_spawn(&pid, arguments[0], &actions, &attributes, words + [nil], variables + [nil])
+        // The files that it writes hold values. A child can get its umask only from this process; the lock keeps two
+        // starts from restoring each other's.
+        let result: Int32 = Self.runningCount.withLock { _ in
+            let mask: mode_t = umask(0o077)
+            defer { umask(mask) }
+            return environment == nil
+                ? posix_spawn(&pid, arguments[0], &actions, &attributes, words + [nil], environ)
+                : posix_spawn(&pid, arguments[0], &actions, &attributes, words + [nil], variables + [nil])
+        }
         guard result == 0 else { throw .failed("cannot start \(arguments[0]): \(FileOperations.errorText(result))") }
         return pid
     }

@@ -17,12 +17,13 @@ package struct Rclone: ArchiveStore, Sendable {
     private static let maxRemovedAtOnce = 1000
     /// The storage classes of S3 and Azure whose files must be retrieved before they can be read.
     private static let coldClasses = ["GLACIER", "DEEP_ARCHIVE", "Archive"].map { Array($0.utf8)[...] }
-    /// The ends of the errors of `crypt` for a truncated or altered file. Only rclone 1.60 has the last one, and a
-    /// connection that breaks has more words before it.
-    private static let corruptionMessages = [
+    /// The ends of the errors of `crypt` for a truncated or altered file. A connection that breaks gives them too.
+    private static let decryptionErrors: [String] = [
         "too short to be encrypted", "truncated block header", "bad magic string",
-        "failed to authenticate decrypted block - bad password?", "copyto: unexpected EOF",
+        "failed to authenticate decrypted block - bad password?", "unexpected EOF",
     ]
+    /// The first bytes of each file that `crypt` stores. See https://rclone.org/crypt/#file-encryption.
+    private static let cryptMagic: [UInt8] = Array("RCLONE\0\0".utf8)
 
     /// - Parameter isInteractive: See `ArchiveCommand.init`.
     package init(_ remote: String, isInteractive: Bool = false) {
@@ -63,7 +64,7 @@ package struct Rclone: ArchiveStore, Sendable {
         func list(_ options: [String]) throws(StorageError) -> ArchiveListing {
             try ArchiveListing { (add) throws(StorageError) in
                 var isEmpty = true
-                let arguments = ["lsf"] + options + ["--format=sTp", "--separator=;", path]
+                let arguments = ["lsf"] + options + ["--format=sTp", "--separator=;", path(of: "")]
                 let outcome = try run(arguments, cancellation) { (line) throws(StorageError) in
                     let (name, bytes, isCold) = try Self.parse(line)
                     isEmpty = false
@@ -101,26 +102,60 @@ package struct Rclone: ArchiveStore, Sendable {
     ) throws(StorageError) -> String {
         let name = entry.file.name
         do throws(StorageError) {
-            let arguments = ["copyto", path(of: name), ChildProgram.absolute(scratch)]
-            try Self.requireSuccess(run(arguments, bytes: entry.bytes, cancellation))
-            // In a bucket, a missing file is an empty directory, which rclone copies without an error.
-            guard FileOperations.kind(scratch) == .file else { throw .failed("it is no longer there") }
-        } catch {
-            if let reason = Self.corruptionMessages.first(where: error.description.hasSuffix) {
-                throw .corrupted(file: directory + "/" + name, location: "its encryption", reason: "rclone: " + reason)
+            do throws(StorageError) {
+                try download(path(of: name), to: scratch, bytes: entry.bytes, cancellation)
+            } catch {
+                guard Self.decryptionErrors.contains(where: error.description.hasSuffix) else { throw error }
+                try fetchBeforeDecrypting(entry, in: directory, scratch: scratch, cancellation)
             }
+        } catch {
+            if error.isCorruption { throw error }
             let advice = entry.isCold ? "retrieve it from cold storage" : "check the store and rclone's configuration"
             throw .failed("cannot fetch \(name): \(error); \(advice)")
         }
         return scratch
     }
 
+    /// Downloads the stored bytes, and then decrypts them from the local disk. rclone words a torn file and a broken
+    /// connection alike, so only a file that has arrived whole can be judged.
+    private func fetchBeforeDecrypting(
+        _ entry: ArchiveListing.Entry, in directory: String, scratch: String, _ cancellation: CancellationToken
+    ) throws(StorageError) {
+        let name: String = entry.file.name
+        let local: String = ChildProgram.absolute(scratch) + ".encrypted"
+        let stored: String = "\(local)/\(name).bin"
+        try FileOperations.removeTree(local)
+        defer { try? FileOperations.removeTree(local) }
+        try download(
+            path(of: name), to: stored, options: ["--crypt-no-data-encryption"], bytes: entry.bytes, cancellation)
+        guard let head = FileOperations.readSmallFile(stored) else { throw .failed("cannot read \(stored)") }
+        guard head.starts(with: Self.cryptMagic) else {
+            return try FileOperations.rename(stored, to: scratch)
+        }
+        let options: [String] = ["--crypt-remote=" + local, "--crypt-filename-encryption=off"]
+        do throws(StorageError) {
+            try download(root + name, to: scratch, options: options, bytes: entry.bytes, cancellation)
+        } catch {
+            guard let reason = Self.decryptionErrors.first(where: error.description.hasSuffix) else { throw error }
+            throw .corrupted(file: directory + "/" + name, location: "its encryption", reason: "rclone: " + reason)
+        }
+    }
+
+    /// Succeeds only if the file has arrived whole, which rclone checks by its size.
+    private func download(
+        _ source: String, to target: String, options: [String] = [], bytes: Int, _ cancellation: CancellationToken
+    ) throws(StorageError) {
+        let arguments: [String] = ["copyto", source, ChildProgram.absolute(target)] + options
+        try Self.requireSuccess(run(arguments, bytes: bytes, cancellation))
+        // In a bucket, a missing file is an empty directory, which rclone copies without an error.
+        guard FileOperations.kind(target) == .file else { throw .failed("it is no longer there") }
+    }
+
     package func prefetch(_ entries: [ArchiveListing.Entry], into target: String, _ cancellation: CancellationToken) {
-        // With one stream, each file is written in order.
-        let options = ["--transfers=32", "--checkers=32", "--buffer-size=0", "--multi-thread-streams=0"]
+        let options = ["--transfers=32", "--checkers=32", "--buffer-size=0"]
         // `fetch` reports the reason for each file that has not arrived.
         try? run(
-            ["copy", path, ChildProgram.absolute(target)] + options, on: entries.map(\.file),
+            ["copy", path(of: ""), ChildProgram.absolute(target)] + options, on: entries.map(\.file),
             listedIn: target + ".names", bytes: entries.reduce(0) { $0 + $1.bytes }, cancellation)
     }
 
@@ -151,7 +186,8 @@ package struct Rclone: ArchiveStore, Sendable {
             let list = try scratch()
             do throws(StorageError) {
                 try run(
-                    ["delete", "--transfers=1", "--checkers=1", path], on: Array(batch), listedIn: list, cancellation)
+                    ["delete", "--transfers=1", "--checkers=1", path(of: "")], on: Array(batch), listedIn: list,
+                    cancellation)
             } catch {
                 throw .failed(
                     "cannot remove files from \(path): \(error); check that this key may delete, and that --retention is "
@@ -161,10 +197,12 @@ package struct Rclone: ArchiveStore, Sendable {
         }
     }
 
-    private func path(of name: String) -> String {
-        let isRoot = path.dropFirst().drop { $0 != ":" } == ":"
-        return path + (isRoot || path.hasSuffix("/") ? "" : "/") + name
-    }
+    /// The remote's name and its colon.
+    private var root: String { String(path.prefix(1) + path.dropFirst().prefix { $0 != ":" }) + ":" }
+
+    /// The empty name gives the directory, with a slash. Without one, rclone first asks whether it is an object, which a
+    /// key for only that directory may not do.
+    private func path(of name: String) -> String { path + (path == root || path.hasSuffix("/") ? "" : "/") + name }
 
     /// Runs a command on some files, without listing the others.
     private func run(

@@ -9,12 +9,15 @@ struct RcloneEnvironment: Sendable {
     private static let droppedOptions = [
         "VERBOSE", "QUIET", "LOG_", "SYSLOG", "USE_JSON_LOG", "DUMP", "PROGRESS", "STATS", "DRY_RUN", "INTERACTIVE",
         "INCLUDE", "EXCLUDE", "FILTER", "FILES_", "MIN_AGE", "MAX_AGE", "MIN_SIZE", "MAX_SIZE", "MAX_DEPTH",
-        "IGNORE_EXISTING", "NO_CHECK_DEST", "ERROR_ON_NO_TRANSFER",
+        "IGNORE_EXISTING", "NO_CHECK_DEST", "ERROR_ON_NO_TRANSFER", "IGNORE_SIZE", "MULTI_THREAD_STREAMS",
     ]
-    /// With rclone's own defaults, an outage would be silent for many minutes.
+    /// With these, rclone takes itself for the service, and leaves out the times by which `lastError` finds an entry.
+    private static let systemdVariables: Set<String> = ["INVOCATION_ID", "JOURNAL_STREAM", "NOTIFY_SOCKET"]
+    /// With rclone's own defaults, an outage would be silent for many minutes. With several streams, a download that has
+    /// its full size may still have holes, and its errors have other words.
     private static let defaults = [
         "RCLONE_CONTIMEOUT": "15s", "RCLONE_TIMEOUT": "60s", "RCLONE_LOW_LEVEL_RETRIES": "3", "RCLONE_RETRIES": "2",
-        "RCLONE_ASK_PASSWORD": "false",
+        "RCLONE_ASK_PASSWORD": "false", "RCLONE_MULTI_THREAD_STREAMS": "0",
     ]
     private static let secretWords = ["PASS", "SECRET", "KEY", "TOKEN", "SAS_", "CREDENTIALS", "HEADER"]
     private static let maxMessageLength = 600
@@ -34,7 +37,9 @@ struct RcloneEnvironment: Sendable {
 
     /// As `NAME=value`.
     var variables: [String] {
-        let kept = inherited.filter { name, _ in !Self.droppedOptions.contains { name.hasPrefix("RCLONE_" + $0) } }
+        let kept = inherited.filter { name, _ in
+            !Self.systemdVariables.contains(name) && !Self.droppedOptions.contains { name.hasPrefix("RCLONE_" + $0) }
+        }
         return kept.merging(Self.defaults) { given, _ in given }.map { "\($0.key)=\($0.value)" }
     }
 
