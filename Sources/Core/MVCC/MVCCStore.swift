@@ -57,14 +57,18 @@ package struct MVCCStore<Table: MVCCTable> {
     ///   - wantsRanges: Whether a client waits for the response. If not, its ranges and previous states are skipped;
     ///     they change nothing.
     ///   - maxResponseBytes: The limit for the response, and for the previous values of events. Later events have none.
+    ///   - responseSlackBytes: The response may exceed its limit by this much, because keys can grow after the API has
+    ///     measured them.
     package mutating func apply(
-        _ command: MVCCCommand, wantsPrevious: Bool = false, wantsRanges: Bool = true, maxResponseBytes: Int = .max
+        _ command: MVCCCommand, wantsPrevious: Bool = false, wantsRanges: Bool = true, maxResponseBytes: Int = .max,
+        responseSlackBytes: Int = 0
     ) throws(Table.Failure) -> Applied {
         var changes = Changes(
             revision: current + 1, previousBytesLeft: wantsPrevious ? maxResponseBytes : 0, wantsRanges: wantsRanges)
         switch command {
         case .operation(let operation):
-            changes.allowance = ResponseAllowance(bytes: maxResponseBytes)
+            changes.allowance = ResponseAllowance(
+                bytes: Int(clamping: UInt(maxResponseBytes) + UInt(responseSlackBytes)))
             let result = try apply(operation, &changes)
             if changes.hasUsedRevision { current = changes.revision }
             return Applied(

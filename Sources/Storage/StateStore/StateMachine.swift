@@ -28,6 +28,8 @@ package final class StateMachine {
     /// The limit on the ranges and previous states in the response to a write. The server takes it from its memory
     /// budget.
     package var maxResponseBytes = 64 << 20
+    /// See `MVCCStore.apply`.
+    package var responseSlackBytes: Int = 0
     /// Whether write buffers carry what `HistoryWriter` needs. Set it before applying anything.
     package var isRecording: Bool {
         get { tree.table.isRecording }
@@ -211,12 +213,16 @@ package final class StateMachine {
         if case .forget(let index) = command {
             hasBufferedRemoval = true
             forgetting = Forgetting(entry: entry.index.value, upTo: max(forgetting.upTo, min(index, entry.index.value)))
+            // All of them, because an event does not know its log index.
+            eventWindow.removeAll()
+            tree.table.dropEvents(before: eventWindow.oldest)
         }
         mvccStore.table.time = entry.payload.time
         mvccStore.table.client = entry.payload.client
         let isLocal = localMember.map { $0 == entry.payload.proposer.member } ?? true
         let applied = try mvccStore.apply(
-            command, wantsPrevious: wantsPrevious, wantsRanges: isLocal, maxResponseBytes: maxResponseBytes)
+            command, wantsPrevious: wantsPrevious, wantsRanges: isLocal, maxResponseBytes: maxResponseBytes,
+            responseSlackBytes: responseSlackBytes)
         largeDeletions = applied.largeDeletions
         return .mvcc(applied.outcome, events: applied.events, revision: mvccStore.current)
     }

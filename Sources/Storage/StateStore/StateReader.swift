@@ -179,7 +179,7 @@ package final class StateReader {
     }
 
     /// The nodes that expire in the closed interval, in no particular order.
-    func due(from start: Int64, to end: Int64) throws(StorageError) -> [(path: TreePath, expiration: Int64)] {
+    package func due(from start: Int64, to end: Int64) throws(StorageError) -> [(path: TreePath, expiration: Int64)] {
         try selectDue.bind(1, start)
         try selectDue.bind(2, end)
         return try selectDue.mapRows { (TreePath(clean: $0.bytes(1)).child($0.bytes(2)), $0.integer(0)) }

@@ -126,6 +126,9 @@ package struct WriteBuffer: Sendable {
         clear(path)
     }
 
+    /// Drops the events before this index, here and in the state database.
+    mutating func dropEvents(before index: UInt64) { oldestEvent = index }
+
     /// - Parameter oldest: The index of the oldest retained event, after adding this one.
     mutating func append(_ event: Event, oldest: UInt64) {
         events.append(event)

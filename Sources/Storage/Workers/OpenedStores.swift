@@ -59,6 +59,7 @@ package struct OpenedStores: @unchecked Sendable {
             maxV2EventBytes: EventWindow.byteLimit(quota: capBytes.map { UInt64($0) } ?? configuration.quotaBytes),
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes, leases: stateWriter.takeLeases())
         stateMachine.maxResponseBytes = configuration.maxResponseBytes
+        stateMachine.responseSlackBytes = configuration.maxResponseBytes
         try log.migrate(to: stateWriter.state.format)
         if configuration.checksStateAtStart { try StateCheck.run(in: directory) }
         return OpenedStores(

@@ -92,29 +92,40 @@ struct ErasureTests {
 
     @Test func forgetAsksNeedsRootAndNamesWhatRemains() throws {
         let server = try Server(testDir("data"), flags: ["--archive-dir", testDir("archive"), "--bcrypt-cost", "4"])
-        try #require(try server.client().put("/v2", "value").isSuccess)
+        for value in [secret, String(repeating: secret, count: 50), "kept"] {
+            try #require(try server.client().put("/v2", value).isSuccess)
+        }
         let revision = try writeAndDeleteSecrets(server.port, compacts: false)
         for line in ["user add root:a", "user add bob:b", "auth enable"] { try require(server.port, line) }
         #expect(try ctl(server.port, "--user bob:b forget --before now").text.contains("permission denied"))
         #expect(try server.client().request("POST", "/etclite/forget", json: #"{"upTo":9}"#).status == 401)
         let declined = try ctl(server.port, "--user root:a forget --before now", answer: "n")
-        for text in ["Nothing was erased", "etclitectl compaction \(revision)", "v2 events", testDir("archive")] {
+        for text in ["Nothing was erased", "revisions before \(revision)", "v2 events", testDir("archive")] {
             #expect(declined.text.contains(text), "\(declined.text)")
         }
         #expect(!declined.succeeded && !server.log.contains("forgetting"))
 
         try require(server.port, "--user root:a forget --before now")
-        #expect(try files(server.directory, named: "/log") == [])
-        #expect(try require(server.port, "--user root:a get /secret/0 --rev \(revision - 1)").contains(secret))
-        // This base snapshot is not older than the moment, but has the old revisions.
-        try #require(try eventually(within: 60) { try !files(server.directory, named: "/base-").isEmpty })
-        try require(server.port, "--user root:a compaction \(revision)")
-        #expect(try !require(server.port, "--user root:a forget --before now").contains("not compacted"))
+        #expect(try ctl(server.port, "--user root:a get /secret/0 --rev \(revision - 1)").text.contains("compacted"))
+        try require(server.port, "--user root:a auth disable")
+        #expect(try server.client().watch("/v2", "waitIndex=1").text.contains(#""errorCode":401"#))
+        #expect(try server.client().get("/v2").text.contains("kept"))
         try server.stop()
+        #expect(try Run(Program.offlineTool, ["check", server.directory]).succeeded)
         #expect(try files(server.directory) == [])
         let restore = try Run(
             Program.offlineTool, ["restore", "--archive", testDir("archive"), "--to", "@5", "--dry-run"])
         #expect(restore.succeeded, "the archive got the segment before it was removed: \(restore.text)")
+    }
+
+    @Test func v2RootCompactsAndForgets() throws {
+        let server = try Server(testDir("data"), flags: ["--bcrypt-cost", "4"])
+        try writeAndDeleteSecrets(server.port, compacts: false)
+        for (path, json) in [("users/root", #"{"user":"root","password":"a"}"#), ("enable", "")] {
+            try #require(try server.client().request("PUT", "/v2/auth/" + path, json: json).isSuccess)
+        }
+        try require(server.port, "--user root:a forget --v2 --before now")
+        #expect(try files(server.directory) == [])
     }
 
     @Test func forgetKeepsLaterSegmentsAndFilesThatAreSetAsideAfterwards() throws {

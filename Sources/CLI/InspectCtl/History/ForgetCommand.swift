@@ -1,4 +1,5 @@
 import Ctl
+import EtcdProto
 import GoCompat
 import History
 import InspectProto
@@ -14,12 +15,13 @@ struct ForgetCommand {
         name: "forget", usage: "Erases the history before a point in time on every member",
         argumentsUsage: "[options] --before <when>",
         description: """
-            Erases old changes from each member's history, Raft log, base snapshots and set-aside files, and compacted values from its
-            database. A member that is down does so when it returns. Needs the role root, asks first, and cannot be undone.
+            Compacts the v3 revisions up to that point, and drops all v2 events that are kept for watches. Then erases old changes
+            from each member's history, Raft log, base snapshots, set-aside files and database. A member that is down does so when
+            it returns. Needs the role root, asks first, and cannot be undone.
 
             <when> is \(Moment.syntax).
 
-            The exit status is 1 unless every member has finished.
+            The exit status is 1 unless every member has finished, and none has kept a value.
             """,
         examples: ["--before '1h ago'", "--before now --wait 30m"],
         flags: [
@@ -60,7 +62,8 @@ struct ForgetCommand {
             endpoints: [endpoint] + client.otherEndpoints(than: endpoint, first.origin))
         ProgressPrinter.report("waiting for the members")
         let (statuses, problems) = await command.askMembers()
-        command.printPreview(position, statuses, compacted: first.status.compactedRevision)
+        let compacts: Bool = max(first.status.compactedRevision, 1) < position.revision
+        command.printPreview(position, statuses, compacts: compacts)
         command.printProblems(problems)
         if let note = moment.indexNote(at: position, in: history.space, flag: "--before") {
             invocation.console.line(note)
@@ -68,6 +71,7 @@ struct ForgetCommand {
         guard invocation.flags.bool("yes") || invocation.console.confirms("Forget? This cannot be undone.") else {
             throw CommandError(lines: "\nNothing was erased. To forget, answer y or add --yes.")
         }
+        if compacts { try await command.compact(to: position.revision, at: endpoint) }
         var request = Inspect.Request()
         request.upTo = position.index
         let accepted: Inspect.ForgetReport
@@ -75,7 +79,40 @@ struct ForgetCommand {
         {
             throw CommandError(v3: error.message)
         }
-        try await command.wait(for: accepted.status.applied, atMost: limit, earlierProblems: problems)
+        let finished: [UInt64: ForgetStatus] = try await command.wait(
+            for: accepted.status.applied, atMost: limit, earlierProblems: problems)
+        try command.requireNoEvents(upTo: position, in: finished)
+    }
+
+    /// Precedes the erasure, which reaches only the revisions that are compacted by then.
+    private func compact(to revision: Int64, at endpoint: V3.Endpoint) async throws {
+        var settings: V3.Client.Settings = V3.Client.Settings()
+        settings.callTimeout = client.queryTimeout
+        // The v2 root may compact too, and sends its password instead of a token.
+        let v3: V3.Client = V3.Client(
+            endpoints: [endpoint], http: client.v3.http, settings: settings, token: client.authorization)
+        do { _ = try await v3.call(.compact, .with { $0.revision = revision }) } catch {
+            // Another client may have been faster.
+            let report: Inspect.ForgetReport? = try? await client.call(
+                Inspect.forgetPath, Inspect.Request(), at: endpoint)
+            guard report?.status.compactedRevision ?? 0 < revision else { return }
+            throw CommandError(
+                v3:
+                    "cannot compact: \(error). Nothing was erased. Run `etclitectl compaction \(revision)` at a gRPC port, "
+                    + "and then this command again")
+        }
+    }
+
+    /// A member of 1.3 drops no v2 events, and passes them on in its snapshots.
+    private func requireNoEvents(upTo position: HistoryPosition, in statuses: [UInt64: ForgetStatus]) throws {
+        let keepers: [UInt64] = members.filter { member in
+            statuses[member].map { $0.oldestEvent > 0 && $0.oldestEvent <= position.keysIndex } ?? false
+        }
+        guard !keepers.isEmpty else { return }
+        throw CommandError(
+            v3:
+                "v2 watches can still get old values from member \(keepers.map { GoFormat.hex($0) }.joined(separator: ", ")). "
+                + "Upgrade all members to 1.4 or later, and run this command again")
     }
 
     private static func position(at moment: Moment, in history: HistoryClient) async throws -> HistoryPosition {
@@ -119,21 +156,22 @@ struct ForgetCommand {
         console.line("  member \(String(member, radix: 16)): \(SafeText.printable(text))")
     }
 
-    private func printPreview(_ position: HistoryPosition, _ statuses: [UInt64: ForgetStatus], compacted: Int64) {
+    private func printPreview(_ position: HistoryPosition, _ statuses: [UInt64: ForgetStatus], compacts: Bool) {
         console.line("Every member will erase:")
+        if compacts {
+            console.line(
+                "  the v3 revisions before \(position.revision), by a compaction, so that older watches must list again"
+            )
+        }
+        if statuses.values.contains(where: { $0.oldestEvent > 0 }) {
+            console.line("  all v2 events that it keeps, so that watches with an old waitIndex must read again")
+        }
         console.line("  the changes up to \(position.text), and the later ones that share a file with them")
         console.line("  all its base snapshots, so that only an archive or a backup can restore an earlier state")
         console.line("  all files that it has set aside, whatever their age")
         for member in members { for path in statuses[member]?.setAside ?? [] { printItem(path, of: member) } }
         console.line("Old values will remain in:")
         console.line("  the keys that had them at that point in time, and the history of each such key's next change")
-        if max(compacted, 1) < position.revision {
-            console.line(
-                "  the v3 revisions that are not compacted; first run: etclitectl compaction \(position.revision)")
-        }
-        if statuses.values.contains(where: { $0.oldestEvent > 0 && $0.oldestEvent <= position.keysIndex }) {
-            console.line("  the v2 events that are kept for watches, until --v2-max-events newer ones replace them")
-        }
         console.line("  every backup and saved snapshot, and the disks of removed members")
         for member in members {
             for copy in statuses[member]?.copies ?? ["no response, so its archive is unknown"] {
@@ -143,7 +181,9 @@ struct ForgetCommand {
     }
 
     /// Waits for the members that respond, and prints each change in their progress.
-    private func wait(for entry: UInt64, atMost limit: Duration, earlierProblems: [String]) async throws {
+    private func wait(for entry: UInt64, atMost limit: Duration, earlierProblems: [String]) async throws -> [UInt64:
+        ForgetStatus]
+    {
         let deadline = ContinuousClock.now + limit
         console.line("The cluster has accepted the command:")
         var printed: [UInt64: String] = [:]
@@ -169,5 +209,6 @@ struct ForgetCommand {
                 v3: "not every member has finished. Each continues by itself, also after a restart; "
                     + "look for \"forgot the history\" in its log")
         }
+        return latest
     }
 }

@@ -270,6 +270,8 @@ package final class BufferedNodeTable: NodeTable {
 
     package func append(_ event: Event, oldest: UInt64) { active.append(event, oldest: oldest) }
 
+    func dropEvents(before index: UInt64) { active.dropEvents(before: index) }
+
     package func setMembers(_ members: [Member]) { active.members = members }
 
     package func setAccess(_ access: AuthStores) { active.access = access }

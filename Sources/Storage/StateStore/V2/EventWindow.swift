@@ -36,6 +36,12 @@ package struct EventWindow: Sendable {
 
     package var count: Int { sizes.count }
 
+    mutating func removeAll() {
+        oldest += UInt64(count)
+        sizes = []
+        bytes = 0
+    }
+
     /// - Parameter size: The event's `windowBytes`.
     mutating func append(_ size: Int) {
         sizes.append(size)

@@ -202,6 +202,7 @@ package final class ApplyWorker: @unchecked Sendable {
         stateMachine.isRecording = old.isRecording
         stateMachine.largeDeletionLimit = old.largeDeletionLimit
         stateMachine.maxResponseBytes = old.maxResponseBytes
+        stateMachine.responseSlackBytes = old.responseSlackBytes
         flushWorker.revisionPins.recordRemoval(before: stateMachine.revisions.compacted)
         bufferingSince = nil
         bufferedDeletions = 0
