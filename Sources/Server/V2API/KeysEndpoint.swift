@@ -24,6 +24,8 @@ package final class KeysEndpoint {
     package static let prefixBytes = 8
     /// A scratch buffer that has grown beyond this size is freed instead of reused.
     private static let maxScratchBytes = 64 << 10
+    /// The credit for the previous value that a write returns. The result is sent even if it is larger.
+    private static let typicalMaxValueBytes: Int = 2 << 20
 
     package init(
         replica: any ReplicaBackend, metrics: RequestMetrics, machines: MachinesEndpoint, clusterID: ClusterIDField,
@@ -134,23 +136,56 @@ package final class KeysEndpoint {
             let client = Requester(
                 user: permission?.user, address: request.remoteAddress, commonName: request.commonName
             ).client
-            let token = replica.propose(command, client: client) { [self] result in
-                switch result {
-                case .applied(let event):
-                    metrics.end(timing)
-                    let isNew = event.action == .create || event.action == .set && event.previous == nil
-                    resetScratch()
-                    scratch.writeEvent(event, onlyAction: onlyAction && !event.action.isRemoval)
-                    succeed(isNew ? .created : .ok, index: event.index, replica.origin, body: scratch, on: exchange)
-                case .rejected(let storeError, let index):
-                    reject(V2Error(storeError, index: index), timing, on: exchange)
-                case .denied: reject(.unauthorized, timing, on: exchange)
-                case .unavailable(let reason):
-                    reject(V2Error(reason), timing, on: exchange)
-                }
+            // Only this operation never returns a previous value.
+            if command.operation == .createInOrder || exchange.account.takeCredit(Self.typicalMaxValueBytes) {
+                return propose(command, client: client, onlyAction: onlyAction, timing, on: exchange)
+            }
+            reserveResult(of: command, timing, on: exchange) { [self] in
+                propose(command, client: client, onlyAction: onlyAction, timing, on: exchange)
+            }
+        }
+    }
+
+    private func reserveResult(
+        of command: Command, _ timing: RequestMetrics.Timing, on exchange: HTTPExchange,
+        then proceed: @escaping () -> Void
+    ) {
+        let caller: Caller = Caller(address: [])
+        caller.account = exchange.account
+        caller.reserveResult { [self] measured in
+            guard exchange.isOpen else { return }
+            let token: RequestToken = replica.read(command.path, recursive: false, quorum: false, encoder: nil) {
+                result in
+                guard case .found(.file(let node)) = result.outcome else { return measured(0) }
+                measured(node.value.count + command.value.count)
             }
             withdraw(token, timing, onCloseOf: exchange)
+        } then: {
+            if exchange.isOpen { proceed() }
         }
+    }
+
+    private func propose(
+        _ command: Command, client: [UInt8], onlyAction: Bool, _ timing: RequestMetrics.Timing,
+        on exchange: HTTPExchange
+    ) {
+        let token = replica.propose(command, client: client) { [self] result in
+            switch result {
+            case .applied(let event):
+                metrics.end(timing)
+                let isNew = event.action == .create || event.action == .set && event.previous == nil
+                resetScratch()
+                scratch.writeEvent(event, onlyAction: onlyAction && !event.action.isRemoval)
+                if exchange.isOpen { exchange.account.chargeResult(scratch.readableBytes) }
+                succeed(isNew ? .created : .ok, index: event.index, replica.origin, body: scratch, on: exchange)
+            case .rejected(let storeError, let index):
+                reject(V2Error(storeError, index: index), timing, on: exchange)
+            case .denied: reject(.unauthorized, timing, on: exchange)
+            case .unavailable(let reason):
+                reject(V2Error(reason), timing, on: exchange)
+            }
+        }
+        withdraw(token, timing, onCloseOf: exchange)
     }
 
     /// Parses the body and then the query, as etcd does. The first error in either is reported.

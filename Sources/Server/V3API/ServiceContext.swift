@@ -121,6 +121,8 @@ package final class ServiceContext {
 package struct V3Settings: Sendable {
     /// The maximum size of a write request (`--max-request-bytes`).
     package var maxRequestBytes = 3 << 19
+    /// The maximum size of the keys that a write returns.
+    package var maxResultBytes: Int = 128 << 20
     /// The maximum number of operations in each list of a transaction (`--max-txn-ops`).
     package var maxTxnOps = 128
     package var compactionRetention = CompactionRetention.all

@@ -67,7 +67,34 @@ struct ClientMemoryTests {
         let response = try server.client(timeoutSeconds: 120).request(
             "POST", "/v3/kv/txn", json: #"{"success":[\#(operations)]}"#)
         try #require(response.status == 429)
-        #expect(response.text.contains(writes ? "was applied" : "raise --memory-budget"))
-        #expect(try client.range("b").states.count == (writes ? 1 : 0))
+        #expect(response.text.contains("raise --memory-budget") && response.text.contains("not applied") == writes)
+        #expect(try client.range("b").states.isEmpty)
+    }
+
+    @Test(arguments: ["v2", "v3"])
+    func concurrentDeletesBeyondTheBudgetAllReturnTheirValues(api: String) throws {
+        let testDir = try TestDirectory()
+        let server = try Server(testDir("data"), flags: ["--memory-budget", "\(16 << 20)"])
+        defer { server.kill() }
+        let value = String(repeating: "x", count: api == "v2" ? 900_000 : 200_000)
+        let keys = (10..<40).map { "job\($0)" }
+        for key in keys {
+            let isStored =
+                api == "v2"
+                ? try server.client().putWithoutEcho("/" + key, value).isSuccess
+                : try GRPCWriter(port: server.port).put(key, Data(value.utf8)) != nil
+            try #require(isStored)
+        }
+        let requests = ConcurrentRequests()
+        for key in keys {
+            requests.start(key, server.port) { client in
+                if api == "v2" { return try client.request("DELETE", "/v2/keys/" + key) }
+                let json = #"{"key":"\#(V3JSONClient.base64(key))","prev_kv":true}"#
+                return try client.request("POST", "/v3/kv/deleterange", json: json)
+            }
+        }
+        for (key, response) in try requests.awaitResponses(within: 120) {
+            #expect(response.status == 200 && response.text.utf8.count > value.utf8.count, "\(key): \(response.status)")
+        }
     }
 }

@@ -18,6 +18,8 @@ package final class MemoryAccount: MemoryHolder {
 
     /// A smaller response needs no admission.
     package static let smallResponseBytes = 4 << 10
+    /// Every transport sends an acknowledgement of this size without asking the budget.
+    private static let maxUnchargedResultBytes: Int = 256
     /// A request in service exists decoded, and as a log entry.
     package static let requestCopies = 2
     /// The kernel reports a slow reader's progress in large steps, so this cannot be much shorter.
@@ -27,6 +29,7 @@ package final class MemoryAccount: MemoryHolder {
     private var amounts = InlineArray<6, Int>(repeating: 0)
     private var waits: [(use: Use, number: Int, claim: MemoryLedger.Claim, resume: () -> Void)] = []
     private var lastWait = 0
+    private var creditBytes: Int = 0
     private var progress = (bytes: 0, seconds: 0)
     private var isClosed = false
 
@@ -94,7 +97,7 @@ package final class MemoryAccount: MemoryHolder {
         wait.resume()
     }
 
-    /// Sets `use` to `bytes` that exist already and could not wait, such as the result of a write.
+    /// Sets `use` to `bytes` that exist already and could not wait.
     ///
     /// - Returns: False if the call must give them up.
     @discardableResult
@@ -110,6 +113,34 @@ package final class MemoryAccount: MemoryHolder {
             ledger.add(more, use.kind, to: self)
             return isTolerated(use, by: ledger)
         }
+    }
+
+    /// Admits a write whose result is not known, but needs at most `bytes`. Most results are far smaller, so a
+    /// reservation would keep memory from others for nothing.
+    ///
+    /// - Returns: False if the write must find out the size of its result, and reserve that.
+    package func takeCredit(_ bytes: Int) -> Bool {
+        guard !isClosed, budget.withLedger({ $0.grantCredit(bytes, to: self) }) else { return false }
+        creditBytes += bytes
+        return true
+    }
+
+    func returnCredit() {
+        let bytes: Int = exchange(&creditBytes, with: 0)
+        if bytes > 0 { budget.withLedger { $0.returnCredit(bytes) } }
+    }
+
+    /// Charges the result of a write that was applied, so that the transport sends it whatever the caller's share.
+    package func chargeResult(_ bytes: Int) {
+        let credit: Int = exchange(&creditBytes, with: 0)
+        let isCovered: Bool = bytes <= max(self[.response], Self.maxUnchargedResultBytes)
+        if isCovered, credit == 0 { return }
+        let needsCharge: Bool = budget.withLedger { ledger in
+            ledger.returnCredit(credit)
+            return !isCovered && (bytes > Self.smallResponseBytes || !ledger.fits(bytes, .buffers, self))
+        }
+        guard needsCharge, !charge(.response, bytes) else { return }
+        if budget.withLedger(\.isOverrunByResults) { release(.response) }
     }
 
     /// Like `charge`, for output that other calls may be sending too. It is charged for as long as the piece exists.
@@ -150,6 +181,7 @@ package final class MemoryAccount: MemoryHolder {
 
     package func close() {
         for use in Self.uses where self[use] > 0 || !waits.isEmpty { release(use) }
+        returnCredit()
         isClosed = true
     }
 

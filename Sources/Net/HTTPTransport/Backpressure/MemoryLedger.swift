@@ -101,6 +101,8 @@ final class MemoryLedger {
     private var minShareCount = 0
     private var shared: [UInt: (holds: Int, bytes: Int)] = [:]
     private var lastNumber = 0
+    /// The most that the results of the writes in progress may need beyond what they have reserved.
+    private var creditBytes: Int = 0
 
     init(maxBytes: Int, baseBytes: Int) {
         self.maxBytes = maxBytes
@@ -179,6 +181,18 @@ final class MemoryLedger {
         return true
     }
 
+    /// Promises `bytes` without charging them, if they would fit now. A few calls may thus be promised the same room.
+    func grantCredit(_ bytes: Int, to holder: MemoryHolder) -> Bool {
+        guard bytes <= maxBytes / 4 - creditBytes, fits(bytes, .buffers, holder) else { return false }
+        creditBytes += bytes
+        return true
+    }
+
+    func returnCredit(_ bytes: Int) { creditBytes -= bytes }
+
+    /// Admission keeps the results of writes far below this, unless a client enlarges the keys after they were measured.
+    var isOverrunByResults: Bool { usedBytes / 2 > maxBytes }
+
     /// Whether the holder may keep what has been added to it without admission. The limit is above that of `admit`, so
     /// that admitted calls alone never reach it.
     func tolerates(_ kind: Kind, of holder: MemoryHolder) -> Bool {
@@ -194,7 +208,7 @@ final class MemoryLedger {
     }
 
     /// Whether the holder may have `bytes` more without the overdraft.
-    private func fits(_ bytes: Int, _ kind: Kind, _ holder: MemoryHolder) -> Bool {
+    func fits(_ bytes: Int, _ kind: Kind, _ holder: MemoryHolder) -> Bool {
         let client = holder.client
         if client.bytes[kind.rawValue] + bytes <= client.allowance { return true }
         let leavesHeadroom = mustLeaveHeadroom(bytes, kind, holder)

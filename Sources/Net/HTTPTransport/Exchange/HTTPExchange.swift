@@ -365,6 +365,7 @@ package final class HTTPExchange {
         account.release(.request)
         account.release(.response)
         account.release(.watches)
+        account.returnCredit()
         carrier.endResponse()
     }
 

@@ -84,6 +84,10 @@ extension V3Error {
     package static let readTooLarge = V3Error(
         .resourceExhausted,
         "etcdserver: this read needs too much memory; use ranges in key order with a limit, or raise --memory-budget")
+    package static let resultTooLarge: V3Error = V3Error(
+        .resourceExhausted,
+        "etcdserver: the request was not applied, because its response would be too large; "
+            + "ask for fewer keys at a time, or raise --memory-budget")
     package static let appliedResponseTooLarge = V3Error(
         .resourceExhausted, "etcdserver: the request was applied, but its response is too large; use range requests")
     package static let cancelled = V3Error(.cancelled, "context canceled")

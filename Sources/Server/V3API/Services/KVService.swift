@@ -1,4 +1,5 @@
 import APICommon
+import Codec
 import EtcdProto
 import HTTPTransport
 import MVCC
@@ -153,15 +154,40 @@ final class KVService {
     /// The size of a write with `ignore_value` is known only when it is applied, so few at a time may be past the check
     /// of the quota.
     private func copyValues(_ operation: Operation, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
-        caller.waitForTurn(at: context.shared.valueCopies, on: context.loop) { [self] permit in
-            do throws(V3Error) { try context.checkAlarms(adds: 0) } catch { return completion(.failure(error)) }
-            // The write outlives a client that gives up.
-            _ = propose(operation, caller) { result in withExtendedLifetime(permit) { completion(result) } }
+        func proposeInTurn() {
+            caller.waitForTurn(at: context.shared.valueCopies, on: context.loop) { [self] permit in
+                do throws(V3Error) { try context.checkAlarms(adds: 0) } catch { return completion(.failure(error)) }
+                // The write outlives a client that gives up.
+                _ = propose(operation, caller) { result in withExtendedLifetime(permit) { completion(result) } }
+            }
         }
+        guard let admission = ResultAdmission(operation, context, caller) else { return proposeInTurn() }
+        admit(operation, with: admission, caller, completion, then: proposeInTurn)
     }
 
     private func change(_ operation: Operation, _ caller: Caller, _ completion: @escaping UnaryCompletion) {
-        context.withdraw(propose(operation, caller, completion), onCancelOf: caller)
+        guard let admission = ResultAdmission(operation, context, caller) else {
+            return context.withdraw(propose(operation, caller, completion), onCancelOf: caller)
+        }
+        admit(operation, with: admission, caller, completion) { [self] in
+            context.withdraw(propose(operation, caller, completion), onCancelOf: caller)
+        }
+    }
+
+    /// The wait may be long, so the permissions and the alarms are checked again.
+    private func admit(
+        _ operation: Operation, with admission: ResultAdmission, _ caller: Caller,
+        _ completion: @escaping UnaryCompletion, then proceed: @escaping () -> Void
+    ) {
+        admission.run { [context] rejection in
+            do throws(V3Error) {
+                try context.authorizer.checkPermissions(of: caller, to: operation)
+                if let rejection { throw rejection }
+                let adds: Bool = MVCCCommand.operation(operation).addsData
+                try context.checkAlarms(adds: adds ? caller.trace.requestBytes : nil)
+                proceed()
+            } catch { completion(.failure(error)) }
+        }
     }
 
     private func propose(_ operation: Operation, _ caller: Caller, _ completion: @escaping UnaryCompletion)
@@ -170,14 +196,13 @@ final class KVService {
         context.noteRequest(operation, isReadOnly: false, by: caller)
         return context.kv.propose(.operation(operation), client: caller.client) { [context] result in
             if case .done(.responseTooLarge, _) = result { return completion(.failure(.appliedResponseTooLarge)) }
-            completion(
-                context.makeResponse(result) { outcome, header in
-                    if case .operation(let result) = outcome {
-                        result.encoded(header)
-                    } else {
-                        ByteBuffer(header: header)
-                    }
-                })
+            let response: Result<ByteBuffer, V3Error> = context.makeResponse(result) { outcome, header in
+                if case .operation(let result) = outcome { result.encoded(header) } else { ByteBuffer(header: header) }
+            }
+            if case .success(let body) = response {
+                caller.account?.chargeResult(body.readableBytes * caller.responseCopies)
+            }
+            completion(response)
         }
     }
 }
