@@ -3,7 +3,7 @@
 
 Each round founds a cluster, changes its flags, its members or its bucket, and waits until each member has listed the archive again. It
 records the status, destroys all volumes, and starts the members with the same flags. No change says whether it prevents a return: a
-cluster has returned if it serves its latest keys.
+cluster has returned if it serves its latest keys. The round ends with a restore by hand.
 """
 import argparse
 import json
@@ -21,6 +21,10 @@ class Trial:
         # The time of each acknowledgement, and the keys that the store had then.
         self.states = []
         self.notes = []
+        # What a restore may give instead: the keys before the first write, and those of a stranger that a person has chosen.
+        self.other_states = []
+        # Those that --force-new-cluster has ended.
+        self.forced_timelines = set()
         start = time.monotonic()
         # The timeline of a cluster that has returned begins with a base snapshot, and that of a new one with the first entry.
         if chance.random() < 0.5:
@@ -33,6 +37,7 @@ class Trial:
             self.cluster.found()
         # A return is a founding with a few more steps, so one that takes much longer is not coming.
         self.patience = 5 + 2 * (time.monotonic() - start)
+        self.other_states.append(dict(self.cluster.keys))
         for _ in range(3):
             self.write()
             self.cluster.wait_for_archive()
@@ -57,7 +62,11 @@ class Trial:
     def timeline(self):
         cluster_id = format(int(self.cluster.founder.v3("maintenance/status")["header"]["cluster_id"]), "x")
         found = []
-        assert until(lambda: found.extend(name for name in self.archive.timelines() if name.startswith(cluster_id)) or found, 90, 0.1)
+
+        def own_timelines():
+            return [name for name in self.archive.timelines() - self.forced_timelines if name.startswith(cluster_id)]
+
+        assert until(lambda: found.extend(own_timelines()) or found, 90, 0.1)
         return found[0]
 
     def some_members(self):
@@ -153,7 +162,7 @@ class Trial:
             assert condition, "\n".join([f"{problem} after {summary}", json.dumps(report, indent=1), *logs])
 
         require(isinstance(predicted, bool), "no prediction")
-        require(changes or (predicted and report["verdict"] == "healthy" and not report["problems"]), "a problem without a cause")
+        require(set(changes) - {quorum_repaired} or (predicted and report["verdict"] == "healthy" and not report["problems"]), "a problem without a cause")
         found = self.keys_after_loss(120 if predicted else self.patience)
         if predicted:
             require(report.get("lossSeconds") is not None, "no lossSeconds")
@@ -163,6 +172,13 @@ class Trial:
         else:
             require(found != self.cluster.keys, "the cluster returns")
         self.cluster.lose()
+        if self.archive.run("restore", "--dry-run")[0] == 0:
+            restored = self.archive.restored_keys()
+            require(restored in [keys for _, keys in self.states] + self.other_states, "a restore gives keys that nobody has chosen")
+            require(found != self.cluster.keys or restored == found, "a restore gives other keys than the return")
+        else:
+            problems = [problem for problem in report["problems"] if problem["alert"].startswith("EtcliteArchive")]
+            require(problems or not predicted and changes, "a restore fails without a warning")
         print("ok:", summary, flush=True)
 
 
@@ -227,12 +243,32 @@ def member_added(trial):
     trial.maybe_update_list(others)
 
 
+def quorum_repaired(trial):
+    """All hosts fail, and all but one lose their volumes. The archive lacks the last write."""
+    cluster = trial.cluster
+    survivor = trial.chance.choice(cluster.members)
+    trial.notes.append(f"forced {survivor.name}")
+    trial.forced_timelines.add(trial.timeline())
+    trial.write()
+    assert until(lambda: served_keys(survivor) == cluster.keys, 90, 0.1)
+    survivor.kill()
+    cluster.lose([member for member in cluster.members if member is not survivor])
+    survivor.command.append("--force-new-cluster")
+    cluster.start()
+    survivor.command.pop()
+    cluster.expect_keys()
+    for member in cluster.members:
+        assert until(lambda: not member.v3("maintenance/status").get("isLearner"), 90, 0.2), member.log()[-3000:]
+        cluster.wait_for_archive(member)
+
+
 def foreign_timeline(trial):
     before = trial.archive.timelines()
     restores = trial.chance.random() < 0.5
     trial.notes.append("a restored copy has run" if restores else "an empty cluster has run")
-    trial.run_stranger(restores)
+    stranger = trial.run_stranger(restores)
     if trial.chance.random() < 0.5:
+        trial.other_states.append((trial.cluster.keys if restores else {}) | stranger.keys)
         trial.choose(trial.chance.choice([trial.timeline(), *sorted(trial.archive.timelines() - before)]))
 
 
@@ -268,6 +304,7 @@ def uploads_hang(trial):
 
 # The changes of a round are made in this order, in which none keeps a later one from being made.
 CHANGES = (
+    quorum_repaired,
     member_added,
     member_removed,
     foreign_timeline,

@@ -137,6 +137,9 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var archiveReports: [ArchiveReport] { [] }
     func passToArchiver(_ report: StateReport, from member: MemberID) {}
     func archive(upTo index: Index) {}
+    var catchUpRequest: Int? { nil }
+    func answerCatchUp(_ request: Int, at index: Index) {}
+    func handleLostLeader() {}
     func suspendArchiving(_ isSuspended: Bool) {}
     func recordDivergence() {}
     func refresh(createsBallast: Bool) {}

@@ -42,14 +42,14 @@ struct ArchiveScenarioTests {
     func oldVolumesAddNoOtherHistoryAndReportTheConflict(storage: ArchiveStorage) {
         run(
             [.oldVolumes, .overtakingOldVolumes, .oldVolumesAfterPruning], on: storage, seeds: 5,
-            expecting: ["outlook other_timeline", "archives pruned by command"])
+            expecting: ["outlook disputed", "timelines disputed", "archives pruned by command"])
     }
 
     @Test(arguments: ArchiveStorage.allCases)
     func cloneReplacesNoFileAndIsReportedIfItSpoilsTheRestore(storage: ArchiveStorage) {
         run(
             [.clone, .cloneInStep], on: storage, seeds: 3,
-            expecting: ["outlook two_histories", "outlook other_timeline", "segments with a taken name"])
+            expecting: ["outlook two_histories", "outlook disputed", "segments with a taken name"])
     }
 
     @Test(arguments: ArchiveStorage.allCases)

@@ -8,6 +8,8 @@ package enum RestoreOutlook: String, Sendable {
     case noLatestTimeline = "no_latest_timeline"
     /// Another timeline would be restored, or a moment that a person has chosen.
     case otherTimeline = "other_timeline"
+    /// A running cluster has recorded that the state which would be restored is not its own, so a person must choose.
+    case disputed
     /// The newest files follow a gap, and no base snapshot.
     case gap
     /// Two copies of the cluster have continued its timeline differently.

@@ -14,7 +14,7 @@ extension Archive {
     }
 
     /// The one of several timelines that was the cluster's at `time`. Nil if a person must choose: if two have that time,
-    /// if one is unreadable, or if the cluster may since have given up the writes up to that time.
+    /// if one is unreadable or disputed, or if the cluster may since have given up the writes up to that time.
     ///
     /// A restored timeline starts at the state that it was restored to, with that state's time. So it also has every time
     /// whose writes the restore has discarded.
@@ -46,7 +46,8 @@ extension Archive {
         let files: ArchivedTimeline = try ArchivedTimeline(directory, source: source)
         let outline: any HistoryExtent = try files.outline()
         guard let timeline = outline.timeline, let start = outline.windows.first?.start,
-            let end = outline.windows.last?.end, outline.unreadable.isEmpty
+            let end = outline.windows.last?.end, outline.unreadable.isEmpty,
+            try !Disputes(source.list(files.directory)).contains(timeline) || latest != nil
         else { return nil }
         var isLater: Bool = start.time > time
         // The first state of a new cluster has no time.

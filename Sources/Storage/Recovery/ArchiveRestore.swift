@@ -26,6 +26,7 @@ package struct ArchiveRestore {
     /// Whether the bump is a default that another timeline has raised.
     private let isBumpRaised: Bool
     private let files: ArchivedTimeline
+    private let isDisputed: Bool
     /// A notice for each other timeline whose end is unknown.
     private let unreadableTimelines: [String]
 
@@ -42,11 +43,19 @@ package struct ArchiveRestore {
     {
         let archive = try Archive.require(path, source: source)
         let files = try takesLatest ? archive.openLatest(unless: timeline) : archive.open(timeline: timeline)
+        let isChosen: Bool = timeline != nil
         let moment = moment ?? .latest
         let part = try files.open(files.range(around: moment, in: space), withBases: false)
         let outline = try files.outline(withTimes: false)
         guard let newest = outline.windows.last?.end, let timeline = outline.timeline else {
             throw files.rejection("no file of the archive is readable")
+        }
+        isDisputed = Disputes(try source.list(files.directory)).contains(timeline)
+        guard isChosen || !isDisputed else {
+            throw .rejected(
+                "\(path): \(Disputes.explanation(of: timeline)). It has: \(try files.describedOutline().restorableText)\n"
+                    + "If that cluster's data directory or a newer backup exists, use that. To accept this history, "
+                    + "run etcliteutl with --timeline \(timeline)")
         }
         let target = try files.position(at: moment, in: space, of: part.history)
         self.files = files
@@ -91,6 +100,7 @@ package struct ArchiveRestore {
                 + outline.gaps.map { "the archive has a gap: \($0.text)" }
             if !outline.gaps.isEmpty { defects += files.remedyForGaps }
         } catch { defects = [error.description] }
+        if isDisputed { defects.append(Disputes.explanation(of: timeline)) }
         return defects + files.ignoredFileNotices + unreadableTimelines + files.freshnessNotices
     }
 

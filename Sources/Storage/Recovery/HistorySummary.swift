@@ -20,6 +20,10 @@ package struct HistorySummary: Sendable {
     package private(set) var problems: [String] = []
     /// Whether the records of a remote show that this timeline has replaced the others.
     package private(set) var isLatest = false
+    /// Whether a running cluster has objected to the timeline.
+    package private(set) var isDisputed: Bool = false
+    /// Whether its last entry is known, and the state there can be built.
+    private var isEndRestorable: Bool = false
 
     init(
         summarizing path: String,
@@ -40,6 +44,8 @@ package struct HistorySummary: Sendable {
             restorable = files.restorable
             bases = positions
             segments = count
+            isEndRestorable =
+                !windows.isEmpty && restorable.last?.end == windows.last?.end && files.unreadableAfterEnd.isEmpty
             problems = files.unreadable.map(\.error.description)
         } catch { problems = [error.description] }
     }
@@ -51,6 +57,21 @@ package struct HistorySummary: Sendable {
         }
         windows = windows.map(extended)
         restorable = restorable.map(extended)
+    }
+
+    /// The reason why the newest state of an archive cannot be restored; nil if it can.
+    ///
+    /// - Parameter timelines: The result of `timelines`.
+    package static func obstacle(in timelines: [HistorySummary]) -> String? {
+        // Without records, a timeline whose end is unknown may be the newest.
+        let latest: [HistorySummary] = timelines.filter(\.isLatest)
+        let newest: [HistorySummary] =
+            latest.isEmpty ? timelines.filter(\.windows.isEmpty) + timelines.suffix(1) : latest
+        for summary in newest {
+            if summary.isDisputed, let timeline = summary.timeline { return Disputes.explanation(of: timeline) }
+            guard summary.isEndRestorable else { return "the newest state of \(summary.path) cannot be restored" }
+        }
+        return nil
     }
 
     /// Summarizes each timeline, in the order in which they end. Most files are judged by their names.
@@ -69,6 +90,9 @@ package struct HistorySummary: Sendable {
             if archive.source.isRemote { summary.bytes = opened?.listedBytes ?? 0 }
             if let error = opened?.unreadableStart { summary.problems.append(error.description) }
             summary.isLatest = summary.timeline != nil && summary.timeline == archive.latest?.timeline
+            if let timeline = summary.timeline, let listing = try? archive.source.list(Archive.locate(path).directory) {
+                summary.isDisputed = Disputes(listing).contains(timeline)
+            }
             return summary
         }
         return summaries.sorted { $0.windows.last?.end.time ?? .min < $1.windows.last?.end.time ?? .min }

@@ -20,6 +20,9 @@ extension RemoteListing {
             return "no timeline of \(remote) has seen all the others, and one may belong to a cluster that still runs "
                 + "(\(list)). This command decides, and without --timeline compares them: "
                 + Self.chooseCommand(remote, timeline: "ID")
+        case .disputed(let timeline):
+            return Disputes.explanation(of: timeline) + ". This command decides, and without --timeline compares the "
+                + "timelines: " + Self.chooseCommand(remote, timeline: "ID")
         }
     }
 
@@ -34,5 +37,12 @@ extension RemoteListing {
 
     package static func chooseCommand(_ remote: String, timeline: String) -> String {
         "etcliteutl choose --archive-remote \(SafeText.shellQuoted(remote)) --timeline \(timeline)"
+    }
+}
+
+extension Disputes {
+    package static func explanation(of timeline: Timeline) -> String {
+        "timeline \(timeline) is disputed: a running cluster has found that it has writes which that cluster gave up, or "
+            + "those of a copy"
     }
 }

@@ -28,10 +28,12 @@ private final class SteppedMember {
     let archiver: Archiver
     private let queue: Queue
     private var now: Int64 = 0
+    /// The index at which the member catches up when it is asked to; nil while it has no leader.
+    var clusterIndex: UInt64? = 0
 
     init(
         retention: Int64 = 24 * 3600 * HistorySettings.second, recordingFrom start: UInt64 = 0, id: UInt64 = 0xab,
-        sharing shared: String? = nil, command: String? = nil, hasCaughtUp: Bool = true
+        sharing shared: String? = nil, command: String? = nil, hasCaughtUp: Bool = true, logEnd: UInt64? = nil
     ) throws {
         let identity = Identity(member: MemberID(id), cluster: Logs.identity.cluster, origin: "test")
         let member = try RecordingMember(HistoryModel(seed: 1, count: 60), seed: 1, identity: identity)
@@ -56,7 +58,8 @@ private final class SteppedMember {
         self.archive = archive
         self.queue = queue
         archiver = Archiver(
-            member.directory, settings, writer: member.writer, logEnd: Index(member.model.last), lock: StateFileLock(),
+            member.directory, settings, writer: member.writer, logEnd: Index(logEnd ?? member.model.last),
+            lock: StateFileLock(),
             host: host
         )
         if hasCaughtUp { archiver.mailbox.recordCaughtUp(at: start) }
@@ -66,6 +69,9 @@ private final class SteppedMember {
     @discardableResult
     func step() -> Bool {
         now += HistorySettings.second
+        if let clusterIndex, let request = archiver.mailbox.catchUpRequest {
+            archiver.mailbox.answer(request, caughtUpAt: max(clusterIndex, member.applied))
+        }
         archiver.step(at: ArchiverTime(monotonic: MonotonicTime(now), wall: now))
         let started = queue.work
         queue.work = []
@@ -77,7 +83,8 @@ private final class SteppedMember {
     func write(upTo end: UInt64) throws {
         try member.flush(upTo: end)
         member.writer.endSegment()
-        for _ in 0..<100 where !step() { return }
+        // One step may only wait for the answer of the leader.
+        for _ in 0..<100 where !step() && archiver.mailbox.catchUpRequest == nil { return }
         Issue.record("the archiver never finishes")
     }
 
@@ -171,9 +178,9 @@ struct ArchiverStepTests {
             let host = ArchiverHost(start: { _ in }, runCommand: { _, _, _ in }, report: { _ in })
             let shipper = Shipper(
                 ArchiveCommandStore(command: host.runCommand), HistorySettings(), directory: directory,
-                identity: identity, host: host)
+                identity: identity, mailbox: ArchiveMailbox(), host: host)
             shipper.load(logEnd: logEnd, at: .zero)
-            shipper.update(caughtUpAt: index, forgetting: forgetting)
+            shipper.update(caughtUpAt: index, stored: index, forgetting: forgetting, at: .zero)
             return shipper
         }
         let forgetting = Forgetting(entry: 30, upTo: 29)
@@ -197,6 +204,49 @@ struct ArchiverStepTests {
         try FileOperations.rename(stepped.archive + ".away", to: stepped.archive)
         stepped.run(seconds: 40)
         #expect(isDone && stepped.segmentEnds == [10, 20] && stepped.archiver.status.forgettingObstacle == nil)
+    }
+
+    @Test func emptiedArchiveGetsNothingOfAForgetThatTheMemberHasYetToApply() throws {
+        let stepped = try SteppedMember()
+        try stepped.write(upTo: 20)
+        try FileOperations.removeTree(stepped.archive)
+        try FileOperations.makeDirectories(stepped.archive)
+        stepped.clusterIndex = nil
+        stepped.run(seconds: 200)
+        #expect(stepped.delivered == [] && stepped.archiver.status.destinations[0].outlook == .empty)
+        stepped.clusterIndex = 30
+        stepped.run(seconds: 5)
+        try stepped.member.flush(upTo: 30)
+        stepped.archiver.forget(stepped.applyForgetting()) { _ in }
+        stepped.run(seconds: 200)
+        #expect(stepped.delivered == [])
+    }
+
+    @Test func commandGetsNothingOfAForgetDuringAPause() throws {
+        let stepped = try SteppedMember(command: "ship")
+        try stepped.write(upTo: 10)
+        try stepped.member.flush(upTo: 20)
+        stepped.member.writer.endSegment()
+        stepped.clusterIndex = 30
+        stepped.archiver.handleAbsence(.paused)
+        stepped.run(seconds: 5)
+        try stepped.member.flush(upTo: 30)
+        var isDone = false
+        stepped.archiver.forget(stepped.applyForgetting()) { isDone = $0 == nil }
+        stepped.run(seconds: 10)
+        #expect(isDone && stepped.segmentEnds == [10])
+    }
+
+    @Test(arguments: [(nil, false), (UInt64(60), false), (0, true)])
+    func archiveThatIsAheadIsDisputedOnlyIfTheLeaderLacksItsEntries(clusterIndex: UInt64?, isDisputed: Bool) throws {
+        let original = try SteppedMember()
+        try original.write(upTo: 60)
+        let behind = try SteppedMember(id: 0xcd, sharing: original.archive, logEnd: 20)
+        behind.clusterIndex = clusterIndex
+        try behind.member.flush(upTo: 20)
+        behind.run(seconds: 200)
+        let directory = try #require(Archive(original.archive)?.directories.first)
+        #expect(FileOperations.names(in: directory).count { $0.hasPrefix("disputed.") } == (isDisputed ? 1 : 0))
     }
 
     @Test func baseThatWentBeneathTheMountPointIsArchivedAgain() throws {

@@ -40,6 +40,38 @@ extension RemoteListing {
         }
     }
 
+    @Test func disputeLastsUntilAChoiceOrALaterTimeline() throws {
+        let objection = try #require(RemoteListing(names: twoTimelines).objection(by: a))
+        let names = twoTimelines + [objection.name]
+        #expect(RemoteRecord(name: objection.name) == objection)
+        #expect(verdict(names) == .disputed(b) && RemoteListing(names: names).objection(by: a) == nil)
+        for chosen in [a, b] {
+            let listing = RemoteListing(
+                names: names + RemoteListing(names: names).choice(of: chosen, at: nil).map(\.name))
+            #expect(listing.verdict == restores(chosen))
+            #expect(listing.objection(by: a) == nil && listing.objection(by: b) == nil)
+        }
+        let c = Timeline(cluster: ClusterID(0xCCCC_CCCC_CCCC), number: 3)
+        #expect(verdict(names + RemoteListing(names: names).unseen(by: c).map(\.name) + [base(c, 95)]) == restores(c))
+    }
+
+    @Test func earlierChoiceEndsNoDispute() throws {
+        let names = [log(a, 1, 90)] + RemoteListing(names: [log(a, 1, 90)]).choice(of: a, at: nil).map(\.name)
+        let record = try #require(Disputes(ArchiveListing(names: names)).record(against: a, at: 90))
+        #expect(verdict(names + [record.name]) == .disputed(a))
+    }
+
+    @Test func timelineThatWasNotReplacedHasNoObjection() {
+        #expect(RemoteListing(names: twoTimelines).objection(by: b) == nil)
+        // B has yet to upload its first file.
+        #expect(RemoteListing(names: [log(a, 1, 90)]).objection(by: b) == nil)
+    }
+
+    @Test func rcloneIsNotToldThatItRunsAsAService() {
+        let variables = RcloneEnvironment(["INVOCATION_ID": "1", "RCLONE_MULTI_THREAD_STREAMS": "4"]).variables
+        #expect(!variables.contains("INVOCATION_ID=1") && variables.contains("RCLONE_MULTI_THREAD_STREAMS=0"))
+    }
+
     @Test func latestTimelineHasSeenTheEndsOfAllOthers() {
         #expect(verdict(twoTimelines) == restores(b))
         #expect(verdict(twoTimelines + [log(a, 80, 90), log(b, 93, 99)]) == restores(b))

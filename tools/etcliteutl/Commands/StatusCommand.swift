@@ -15,7 +15,8 @@ struct StatusCommand: ParsableCommand {
         discussion: """
             For one data directory, shows identity, indexes, sizes and the history window. Log entries that are not yet in the \
             state database are applied in memory, if they are known to be committed.
-            For a backup, checks it and shows its origin and contents. For an archive, shows its timelines, windows and gaps.
+            For a backup, checks it and shows its origin and contents. For an archive, shows its timelines, windows and gaps, \
+            and exits with status 1 if its newest state cannot be restored.
             For several data directories, verifies each, names the best survivor after a lost quorum, and prints the commands to \
             run next. Exits with status 1 if none is usable.
             """
@@ -40,10 +41,10 @@ struct StatusCommand: ParsableCommand {
 
     func run() throws {
         if let remote = archiveRemote {
-            return show(try Archive.require(remote, source: ArchiveSource(Rclone(remote, isInteractive: true))))
+            return try show(Archive.require(remote, source: ArchiveSource(Rclone(remote, isInteractive: true))))
         }
         guard directories.count == 1, let path = directories.first else { return try compare() }
-        if let archive = Archive(path), !DataDirectory(path: path).isInitialised { return show(archive) }
+        if let archive = Archive(path), !DataDirectory(path: path).isInitialised { return try show(archive) }
         if FileOperations.exists(path), !FileOperations.isDirectory(path) { return try show(backup: path) }
         let status: DirectoryStatus
         do throws(StorageError) { status = try DirectoryStatus(path, progress: common.progressReporter()) } catch {
@@ -77,12 +78,21 @@ struct StatusCommand: ParsableCommand {
         Output.print(table: manifest.rows(file: path) + [("size", sizeText(bytes))])
     }
 
-    private func show(_ archive: Archive) {
+    private func show(_ archive: Archive) throws {
         let timelines = HistorySummary.timelines(of: archive, progress: common.progressReporter())
+        show(timelines, of: archive)
+        if let obstacle = HistorySummary.obstacle(in: timelines) {
+            throw StorageError.failed("\(obstacle); see docs/runbooks/failing-archive.md")
+        }
+    }
+
+    private func show(_ timelines: [HistorySummary], of archive: Archive) {
         if common.json { return Output.print(json: ["archive": archive.path, "timelines": timelines.map(\.json)]) }
         Output.print("archive: \(archive.path)")
         for summary in timelines {
-            let name = (summary.timeline?.description ?? "unknown") + (summary.isLatest ? " (latest)" : "")
+            let name =
+                (summary.timeline?.description ?? "unknown") + (summary.isLatest ? " (latest)" : "")
+                + (summary.isDisputed ? " (disputed)" : "")
             Output.print("")
             Output.print(table: [("timeline", name)] + summary.rows(restorable: "restore window"))
         }

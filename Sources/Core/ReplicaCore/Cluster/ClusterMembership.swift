@@ -35,6 +35,9 @@ struct ClusterMembership {
     var isRemoved = false
     /// The time at which this member last proposed its name and client URLs; nil if no such proposal is outstanding.
     private var publishProposedAt: MonotonicTime?
+    /// Whether to publish although nothing has changed. A timeline gets its number from an entry with a time, and nothing
+    /// of it is archived before that.
+    var mustPublish: Bool = false
 
     /// For example `3.4.0`; empty until the cluster has agreed on a version.
     var clusterVersion: String
@@ -185,7 +188,8 @@ struct ClusterMembership {
         if isSingleVoter, !all.contains(where: { $0.id == localID }) {
             changes.append(.add(Member(id: localID, peerURLs: configuration.peerURLs)))
         }
-        if !isPublished, publishProposedAt == nil {
+        if !isPublished || mustPublish, publishProposedAt == nil {
+            mustPublish = false
             publishProposedAt = now
             changes.append(.publish(localID, name: configuration.name, clientURLs: configuration.clientURLs))
         }

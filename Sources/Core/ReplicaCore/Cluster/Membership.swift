@@ -15,6 +15,7 @@ package final class Membership: ReplicaComponent {
             clusterVersion: stored.state.clusterVersion,
             unapplied: UnappliedMembership(entries: stored.log.unapplied))
         state.format = stored.state.format
+        state.mustPublish = stored.lacksTimeline
     }
 
     /// All members, ordered by ID.

@@ -43,6 +43,11 @@ package protocol ReplicaFiles: AnyObject {
     /// Reports the applied index, regularly from when this member has caught up. It leaves the archive alone before the
     /// first call.
     func archive(upTo index: Index)
+    /// The number of the archiver's request that this member apply all that is committed by now; nil if none waits.
+    var catchUpRequest: Int? { get }
+    func answerCatchUp(_ request: Int, at index: Index)
+    /// Tells the archiver that the cluster may go on without this member.
+    func handleLostLeader()
     /// Stops or resumes making base snapshots and feeding the archive.
     func suspendArchiving(_ isSuspended: Bool)
     /// The files that this member has archived, for its peers.

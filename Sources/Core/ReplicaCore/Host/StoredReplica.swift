@@ -35,6 +35,8 @@ package struct StoredReplica {
     let state: AppliedState
     let durable: Index
     let isDiverged: Bool
+    /// Whether the log may end before the entry that gives its timeline a number, as after `--force-new-cluster`.
+    package var lacksTimeline: Bool = false
 
     /// - Parameters:
     ///   - durable: The index up to which the state database survives a power failure.

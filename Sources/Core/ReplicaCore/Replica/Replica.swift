@@ -37,6 +37,7 @@ package final class Replica: ReplicaComponent {
     package let quarantine: Quarantine
     package let peers: PeerDispatcher
     package let statistics: Statistics
+    private let archiverFeed: ArchiverFeed
     private var ticker: (any Cancellable)?
 
     package init(_ configuration: ReplicaConfiguration, _ stored: StoredReplica, host: ReplicaHost) {
@@ -59,6 +60,7 @@ package final class Replica: ReplicaComponent {
         snapshots = Snapshots(context, copies, pipeline)
         leadership = LeadershipTransfer(context, membership)
         maintenance = StoreMaintenance(context)
+        archiverFeed = ArchiverFeed(context, reads)
         startup = Startup(context, membership, proposals, reads)
         let clients = ClientRequests(
             proposals: proposals, reads: reads, leases: leases, copies: copies, v2Watches: v2Watches,
@@ -150,7 +152,7 @@ package final class Replica: ReplicaComponent {
         snapshots.reportDueFailures(at: now)
         if raft.isCurrentWithoutDisk { startup.handleCaughtUp() }
         startup.republishIfDue(at: now)
-        if startup.hasCaughtUp { files.archive(upTo: raft.applied.index) }
+        if startup.hasCaughtUp { archiverFeed.tick() }
         quarantine.requestDigests()
         startup.publishIfReady()
         expiry.expire()

@@ -152,6 +152,11 @@ final class DirectoryFiles: ReplicaFiles {
         archiveWorker?.mailbox.receive(report, from: member)
     }
     func archive(upTo index: Index) { archiveWorker?.archive(upTo: index.value) }
+    var catchUpRequest: Int? { archiveWorker?.mailbox.catchUpRequest }
+    func answerCatchUp(_ request: Int, at index: Index) {
+        archiveWorker?.mailbox.answer(request, caughtUpAt: index.value)
+    }
+    func handleLostLeader() { archiveWorker?.handleLostLeader() }
     func suspendArchiving(_ isSuspended: Bool) { archiveWorker?.setSuspended(isSuspended) }
 
     /// Reports the errors of a source's reads, and calls `onLastRead` on the loop. Closing it may delete a file, so

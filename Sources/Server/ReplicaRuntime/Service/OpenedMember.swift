@@ -1,3 +1,4 @@
+import Codec
 import HistoryStore
 import RaftLog
 import Repair
@@ -25,13 +26,12 @@ struct OpenedMember: Sendable {
         let stateMachine = stores.stateMachine
         stateMachine.largeDeletionLimit = LargeDeletionLimit(ApplyWorker.largeDeletionLimit) { WallClock.monotonic }
 
-        // Only a restore skips revisions, and a member that joins gets that range with its snapshot.
-        let beganWithData = isForcing || !stateMachine.skippedRevisions.isEmpty
+        if isForcing { try MarkerFile.survivor.create(in: directory) }
         archiveWorker =
             history.isRecording
             ? ArchiveWorker(
                 directory, history, identity: log.identity, logEnd: log.tail.position.index,
-                beganWithData: beganWithData, fileLock: fileLock,
+                isReplicated: true, fileLock: fileLock,
                 logEvent: logEvent) : nil
         stateMachine.isRecording = history.isRecording
         stores.stateWriter.history = archiveWorker?.writer
@@ -43,7 +43,12 @@ struct OpenedMember: Sendable {
         }
         let isDiverged = MarkerFile.diverged.exists(in: directory)
         if isDiverged { logEvent(.divergedEarlier(marker: MarkerFile.diverged.path(in: directory))) }
-        stored = try stores.prepareReplica(isDiverged: isDiverged, logEvent: logEvent)
+        var stored: StoredReplica = try stores.prepareReplica(isDiverged: isDiverged, logEvent: logEvent)
+        let lastChange: LogEntry? = try log.membershipEntries(after: stateMachine.applied.index).last
+        stored.lacksTimeline =
+            (lastChange.map { Timeline.number(after: $0, was: stateMachine.timeline) } ?? stateMachine.timeline)
+            == Timeline.unassigned
+        self.stored = stored
         let member = log.identity.member
         let cluster = log.identity.cluster
         if stateMachine.applied.index == 0, log.tail.position.index == 0 {

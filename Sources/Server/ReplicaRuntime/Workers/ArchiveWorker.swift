@@ -22,6 +22,7 @@ package final class ArchiveWorker: @unchecked Sendable {
         /// Frees this much disk space if the history has it, then wakes the inbox.
         case makeRoom(Int, done: Inbox<Void>)
         case forget(Forgetting, done: @Sendable (StorageError?) -> Void)
+        case lostLeader
         case stop
     }
 
@@ -48,6 +49,7 @@ package final class ArchiveWorker: @unchecked Sendable {
     private let archiver: Archiver
     private var deletionStalledSince: MonotonicTime?
     private let volume: String
+    private let isReplicated: Bool
     private let shared = Shared()
     private let published = Mutex(ArchiverStatus())
     private let appliedTimes = Mutex(AppliedTimes())
@@ -60,14 +62,20 @@ package final class ArchiveWorker: @unchecked Sendable {
 
     private static let deletionGraceNanoseconds = 10 * HistorySettings.second
 
-    /// Does no I/O that grows with the history. For the parameters, see `Archiver.init`.
+    /// A wait for the next step that takes this long was a pause of the whole process.
+    private static let pauseNanoseconds: Int64 = 2 * HistorySettings.second
+
+    /// Does no I/O that grows with the history. For the other parameters, see `Archiver.init`.
+    ///
+    /// - Parameter isReplicated: Whether a replica answers the requests to catch up. Without one, nothing can be missed.
     package init(
         _ directory: DataDirectory, _ settings: HistorySettings, identity: Identity, logEnd: Index,
-        beganWithData: Bool = false, fileLock: StateFileLock,
+        isReplicated: Bool = false, fileLock: StateFileLock,
         logEvent: @escaping @Sendable (ReplicaLogEvent) -> Void
     ) {
         writer = HistoryWriter(directory: directory.history, identity: identity)
         volume = directory.member
+        self.isReplicated = isReplicated
         let command = ArchiveCommand(settings.archiveCommand ?? "")
         let host = ArchiverHost(
             start: { [shared] in ArchiveWorker.start($0, shared) },
@@ -80,7 +88,7 @@ package final class ArchiveWorker: @unchecked Sendable {
                 if let error = event.corruption { shared.corruption.call(error) }
             })
         archiver = Archiver(
-            directory, settings, writer: writer, logEnd: logEnd, beganWithData: beganWithData, lock: fileLock,
+            directory, settings, writer: writer, logEnd: logEnd, lock: fileLock,
             host: host)
     }
 
@@ -142,7 +150,9 @@ package final class ArchiveWorker: @unchecked Sendable {
         var items: [Item] = []
         while !items.contains(where: { if case .stop = $0 { true } else { false } }) {
             step(items)
+            let idleSince: MonotonicTime = WallClock.monotonic
             items = shared.inbox.takeAll(timeoutMilliseconds: Int(Archiver.stepInterval / 1_000_000))
+            if WallClock.monotonic - idleSince > Self.pauseNanoseconds { archiver.handleAbsence(.paused) }
         }
         let start = WallClock.monotonic
         var deadline = start + Self.drainNanoseconds
@@ -168,6 +178,10 @@ package final class ArchiveWorker: @unchecked Sendable {
             if case .makeRoom(let bytes, let done) = $0 { (bytes: bytes, done: done) } else { nil }
         }
         for case .forget(let command, let done) in items { archiver.forget(command, done: done) }
+        for case .lostLeader in items { archiver.handleAbsence(.withoutLeader) }
+        if !isReplicated, let request = mailbox.catchUpRequest {
+            mailbox.answer(request, caughtUpAt: writer.progress.state.index)
+        }
         ChildProgram.reapOrphans()
         let time = ArchiverTime(monotonic: WallClock.monotonic, wall: WallClock.systemTime)
         archiver.isSuspended = shared.isSuspended.load(ordering: .relaxed)
@@ -213,6 +227,8 @@ package final class ArchiveWorker: @unchecked Sendable {
         mailbox.recordCaughtUp(at: index)
         appliedTimes.withLock { $0.record(index, at: WallClock.monotonic) }
     }
+
+    func handleLostLeader() { shared.inbox.submit(.lostLeader) }
 
     /// See `Archiver.forget`.
     func forget(_ command: Forgetting, done: @escaping @Sendable (StorageError?) -> Void) {

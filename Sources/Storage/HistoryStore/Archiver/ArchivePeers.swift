@@ -1,34 +1,6 @@
 import Codec
 import Raft
 import StateStore
-import Synchronization
-
-/// Carries reports between the event loop and the archiver's thread. Only the latest one of each member is kept.
-package final class ArchiveMailbox: Sendable {
-    typealias Incoming = [(member: MemberID, report: StateReport)]
-
-    private let reports = Mutex<(incoming: Incoming, outgoing: [ArchiveReport])>(([], []))
-
-    private let firstApplied = Mutex<UInt64?>(nil)
-
-    /// The index with which this process had applied all that the member missed; nil until then.
-    var caughtUpIndex: UInt64? { firstApplied.withLock { $0 } }
-
-    /// Only the first call counts. Nothing is archived or pruned before it.
-    package func recordCaughtUp(at index: UInt64) { firstApplied.withLock { $0 = $0 ?? index } }
-
-    package var outgoing: [ArchiveReport] { reports.withLock { $0.outgoing } }
-
-    package func receive(_ report: StateReport, from member: MemberID) {
-        reports.withLock { $0.incoming = $0.incoming.filter { $0.member != member } + [(member, report)] }
-    }
-
-    func publish(_ outgoing: [ArchiveReport]) { reports.withLock { $0.outgoing = outgoing } }
-
-    func takeIncoming() -> Incoming {
-        reports.withLock { exchange(&$0.incoming, with: []) }
-    }
-}
 
 /// The files that other members have archived in the same directory, and whether one of them is about to. Does no I/O.
 ///

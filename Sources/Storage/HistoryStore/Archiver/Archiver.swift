@@ -11,6 +11,13 @@ import StorageFiles
 /// hang is passed to the host as `ArchiverWork`, so retention never waits for it. Confined to one thread. See
 /// docs/architecture/history.md.
 package final class Archiver {
+    /// A way in which a running member loses touch with its cluster.
+    package enum Absence: Sendable {
+        /// The whole process has stood still.
+        case paused
+        case withoutLeader
+    }
+
     /// The caller's pause between steps, unless work ends earlier.
     package static let stepInterval = HistorySettings.second / 4
 
@@ -57,12 +64,10 @@ package final class Archiver {
 
     /// Gives the writer its limits. The directory is listed only by the first step.
     ///
-    /// - Parameters:
-    ///   - logEnd: The last index of the Raft log before this process applied anything.
-    ///   - beganWithData: Whether the member's start has shown that its timeline did not begin with an empty store.
+    /// - Parameter logEnd: The last index of the Raft log before this process applied anything.
     package init(
         _ directory: DataDirectory, _ settings: HistorySettings, writer: HistoryWriter, logEnd: Index,
-        beganWithData: Bool = false, lock: StateFileLock, host: ArchiverHost
+        lock: StateFileLock, host: ArchiverHost
     ) {
         self.settings = settings
         self.writer = writer
@@ -86,9 +91,9 @@ package final class Archiver {
         } else if settings.archiveCommand != nil {
             stores.append(ArchiveCommandStore(command: host.runCommand))
         }
-        shippers = stores.map {
+        shippers = stores.map { [mailbox] in
             Shipper(
-                $0, settings, directory: directory, identity: writer.identity, beganWithData: beganWithData, host: host)
+                $0, settings, directory: directory, identity: writer.identity, mailbox: mailbox, host: host)
         }
         writer.setLimits(budget.limits(isArchiving: settings.isArchiving))
     }
@@ -115,7 +120,9 @@ package final class Archiver {
             if let mark = foundingMark, !FileOperations.exists(mark) { foundingMark = nil }
             for shipper in shippers { shipper.isFounding = foundingMark != nil }
             let unfinished = progress.forgetting.entry > forgottenEntry ? progress.forgetting : nil
-            for shipper in shippers { shipper.update(caughtUpAt: index, forgetting: unfinished) }
+            for shipper in shippers {
+                shipper.update(caughtUpAt: index, stored: progress.state.index, forgetting: unfinished, at: now)
+            }
         }
         applyRetention(progress, at: now, neededBytes: neededBytes)
         let reports = mailbox.takeIncoming()
@@ -135,6 +142,12 @@ package final class Archiver {
             pruner?.step(directory.progress, at: time)
         }
         updateStatus(progress, at: time)
+    }
+
+    /// Makes sure that a `forget` which the member has missed is not undone. Call it before the next step.
+    package func handleAbsence(_ absence: Absence) {
+        guard hasCaughtUp else { return }
+        for shipper in shippers { shipper.handleAbsence(absence, stored: inventory.contents.state.index) }
     }
 
     /// Retention cannot remove an open segment, nor those after it, which exist while entries are applied again after a

@@ -24,6 +24,7 @@ package enum ArchiverEvent: Sendable {
     case droppedUnarchived(destination: String, first: UInt64)
     case archiveGap(destination: String, first: UInt64, last: UInt64)
     case archiveEmptied(path: String)
+    case disputed(destination: String, record: String)
     case timelineLeftOut(destination: String, Timeline)
     case progressNotStored(destination: String, StorageError)
     case unarchivedAtShutdown(destination: String, first: UInt64)
@@ -91,6 +92,9 @@ package enum ArchiverEvent: Sendable {
         case .archiveEmptied(let path):
             "what was archived in \(path) has disappeared; archiving the retained history and a base snapshot again. "
                 + "Check that its volume is mounted"
+        case .disputed(let destination, let record):
+            "a restore from \(destination) would give writes that this cluster does not have, so this member has left the "
+                + "record \(record) there, and a restore now asks; see docs/runbooks/failing-archive.md"
         case .timelineLeftOut(let destination, let timeline):
             "\(destination) has another history for the earlier timeline \(timeline), so it gets no more of this member's "
                 + "files from before --force-new-cluster; the new timeline has their effects"

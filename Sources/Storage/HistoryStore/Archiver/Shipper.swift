@@ -17,6 +17,12 @@ final class Shipper {
         var isObsolete = false
     }
 
+    private struct Inquiry {
+        let request: ArchiveMailbox.CatchUpRequest
+        /// The directory that has lost this member's files, and the file that waits for it. Nil after a pause.
+        var loss: (directory: String, waiting: HistoryFile?)?
+    }
+
     private struct Retry {
         var backoff = Backoff(from: .seconds(1), to: .seconds(30))
         /// The earliest start of the next attempt.
@@ -33,6 +39,8 @@ final class Shipper {
     private let store: any ArchiveStore & Sendable
     private let settings: HistorySettings
     private let identity: Identity
+    private let role: TimelineRole
+    private let mailbox: ArchiveMailbox
     private let host: ArchiverHost
     private let progressPath: String
     private let transfer: String
@@ -51,7 +59,13 @@ final class Shipper {
     /// Whether the last failure was that the archive has another history.
     private var isContradicted = false
     private var logEndAtStart: UInt64 = 0
-    private var caughtUpIndex: UInt64 = 0
+    /// The entries that the cluster has committed while this member was down, or could not tell that it was paused.
+    private var missed: (after: UInt64, upTo: UInt64?) = (0, nil)
+    /// Nothing is delivered while the member finds out whether the cluster has forgotten something.
+    private var inquiry: Inquiry?
+    /// Whether no earlier process of this member has used the destination.
+    private var isFirstProcess = false
+    private var presentTimeline: UInt32 = Timeline.unassigned
     /// False while a shutdown or a `forget` waits for the archive.
     var mayWaitForPeers = true
     /// Whether the cluster admits no client until the remote has a base snapshot.
@@ -75,20 +89,24 @@ final class Shipper {
 
     private static let hangSeconds = Int64(Failpoint.limit("ETCLITE_ARCHIVE_HANG_SECONDS", otherwise: 30))
 
-    /// - Parameter beganWithData: See `TimelineRecords.init`.
     init(
         _ store: any ArchiveStore & Sendable, _ settings: HistorySettings, directory: DataDirectory, identity: Identity,
-        beganWithData: Bool = false, host: ArchiverHost
+        mailbox: ArchiveMailbox, host: ArchiverHost
     ) {
         self.store = store
         self.settings = settings
         self.identity = identity
+        self.mailbox = mailbox
         self.host = host
+        role = TimelineRole(identity, in: directory)
         let mayFilesLeave = store.kind == .directory && settings.archiveCommand != nil
         audit =
             store.kind == .command
-            ? nil : ArchiveAudit(interval: settings.archiveInterval, mayFilesLeave: mayFilesLeave, host: host)
-        records = store.kind == .remote ? TimelineRecords(identity, beganWithData: beganWithData, host: host) : nil
+            ? nil
+            : ArchiveAudit(
+                interval: settings.archiveInterval, mayFilesLeave: mayFilesLeave, role: role, mailbox: mailbox,
+                host: host)
+        records = store.kind == .remote ? TimelineRecords(host: host) : nil
         status = ArchiverStatus.Destination(name: store.kind.rawValue)
         transfer = directory.transfer
         progressPath = "\(directory.history)/archive-\(status.name).progress"
@@ -109,19 +127,31 @@ final class Shipper {
 
     /// Only a directory has receipts, and so peers.
     func report(isAvailable: Bool) -> ArchiveReport? {
-        guard store.kind == .directory else { return records?.report }
+        guard store.kind == .directory else { return nil }
         return ArchiveReport(
             destination: destinationHash, isAvailable: isAvailable && !isFailing && !isPostponed, receipts: receipts)
     }
 
     /// Call in each step, once the member has caught up.
-    func update(caughtUpAt index: UInt64, forgetting: Forgetting?) {
+    ///
+    /// - Parameter stored: The index up to which `forgetting` is known.
+    func update(caughtUpAt index: UInt64, stored: UInt64, forgetting: Forgetting?, at now: MonotonicTime) {
+        // The operator may empty the archive as soon as the other members have finished.
+        if let forgetting, forgetting != self.forgetting { audit?.discardView() }
         self.forgetting = forgetting
-        caughtUpIndex = index
+        missed.upTo = missed.upTo ?? index
         if progress.firstEntry == 0 { startOver(after: index) }
+        if let inquiry, let answer = mailbox.caughtUpIndex(for: inquiry.request), answer <= stored {
+            self.inquiry = nil
+            if let loss = inquiry.loss {
+                handleLoss(in: loss.directory, waiting: loss.waiting, stored: stored, at: now)
+            } else {
+                missed.upTo = answer
+            }
+        }
         // Without receipts, the members that were present have delivered all that is forgotten, and the archive may be
         // a clean one by now.
-        if store.kind != .directory, let entry = forgetting?.entry, entry > logEndAtStart, entry <= index,
+        if store.kind != .directory, let entry = forgetting?.entry, entry > missed.after, entry <= missed.upTo ?? 0,
             !isWithholding
         {
             progress.firstEntry = entry + 1
@@ -131,6 +161,32 @@ final class Shipper {
             host.report(.withheld(destination: flag, upTo: forgetting.upTo))
         }
         hasReportedWithholding = isWithholding
+    }
+
+    /// Delivers the history again, now that the member knows whether the archive was emptied after a `forget`.
+    private func handleLoss(in directory: String, waiting: HistoryFile?, stored: UInt64, at now: MonotonicTime) {
+        // Starting over would let the `forget` erase writes that no archive has.
+        guard forgetting?.entry ?? 0 <= missed.upTo ?? 0 else {
+            let error: StorageError = .failed(
+                "\(directory) lacks its files; put them back, or restart the member if you have emptied it")
+            if let waiting { fail(waiting.name, error, at: now) } else { report(error) }
+            return
+        }
+        status.failures += 1
+        host.report(store.kind == .directory ? .archiveEmptied(path: directory) : .remoteEmptied(directory))
+        startOver(after: stored)
+    }
+
+    /// Called when the cluster may have gone on without this member, which may thus have missed a `forget`.
+    ///
+    /// - Parameter stored: The last index that it had before.
+    func handleAbsence(_ absence: Archiver.Absence, stored: UInt64) {
+        if let audit { return audit.discardView() }
+        // Nothing shows whether a command's destination was emptied. A member without a leader still delivers, because it
+        // may be the last one.
+        guard absence == .paused else { return }
+        if inquiry == nil { missed = (stored, stored) }
+        inquiry = Inquiry(request: mailbox.requestCatchUp())
     }
 
     /// Treats the destination as a new one.
@@ -151,17 +207,26 @@ final class Shipper {
 
     /// Whether the file has yet to be delivered.
     func awaits(_ item: HistoryItem) -> Bool {
-        progress.lacks(item) && item.timeline != abandonedTimeline && !(isWithholding && item.isErased(by: forgetting))
+        progress.lacks(item) && !isLeftOut(item.timeline) && !(isWithholding && item.isErased(by: forgetting))
+    }
+
+    /// A member that joins may replay the timeline that was forced to end. If it added to that one, it would outgrow the end
+    /// that the survivor has recorded.
+    private func isLeftOut(_ timeline: UInt32) -> Bool {
+        timeline == abandonedTimeline
+            || role == .joined && timeline != presentTimeline
+                && ![timeline, presentTimeline].contains(Timeline.unassigned)
     }
 
     func updatePeers(_ reports: ArchiveMailbox.Incoming, index: UInt64, at now: MonotonicTime) {
-        records?.receive(reports)
         peers.update(reports, destination: destinationHash, index: index, at: now)
     }
 
     var hasPeers: Bool { !peers.isEmpty }
     var isFailing: Bool { retry.backoff.isFailing || baseRetry.backoff.isFailing }
-    var isRunning: Bool { !running.isEmpty || waitingForListing != nil || records?.isRunning == true }
+    var isRunning: Bool {
+        !running.isEmpty || waitingForListing != nil || records?.isRunning == true || audit?.isDisputing == true
+    }
     /// Whether a file waits for a listing, although the store has not failed so far.
     var awaitsFirstListing: Bool { waitingForListing != nil && status.failures == 0 }
 
@@ -171,8 +236,10 @@ final class Shipper {
     /// Reads the progress of earlier processes, unless it is ahead of the Raft log because the databases were replaced.
     func load(logEnd: UInt64, at now: MonotonicTime) {
         logEndAtStart = logEnd
+        missed.after = logEnd
         waitingSince = now
         let stored = ArchiveProgress(path: progressPath, key: progressKey)
+        isFirstProcess = stored.firstEntry == 0
         if max(stored.end, stored.base) <= logEnd { progress = stored } else { storeProgress() }
     }
 
@@ -225,6 +292,11 @@ final class Shipper {
         case nil: break
         }
         collectAudit(contents, at: now)
+        switch audit?.recordDisputes() {
+        case .success(let record): host.report(.disputed(destination: flag, record: record.name))
+        case .failure(let error): report(error)
+        case nil: break
+        }
         reportHangingDirectory(at: now)
         return unusable
     }
@@ -247,6 +319,7 @@ final class Shipper {
             host.report(.timelineLeftOut(destination: flag, site(of: item.timeline).timeline))
             recover(isBase: true)
         case .contradicted(let error):
+            audit?.handleContradiction(at: site(of: item.timeline), lastIndex: max(logEndAtStart, contents.state.index))
             audit?.discardView()
             fail(item.file.name, error, at: time.monotonic)
             isContradicted = true
@@ -264,18 +337,10 @@ final class Shipper {
             timeline: site(of: contents.timeline).timeline, progress: progress,
             lastIndex: max(logEndAtStart, contents.state.index))
         let waiting = waitingForListing.take()
-        var finding = audit?.collect(for: member, at: now)
-        // Starting over would let the `forget` erase writes that no archive has.
-        if case .deliveriesLost(let directory) = finding, forgetting?.entry ?? 0 > caughtUpIndex {
-            finding = .notListed(
-                .failed("\(directory) lacks its files; put them back, or restart the member if you have emptied it"))
-        }
-        switch (finding, waiting) {
+        switch (audit?.collect(for: member, at: now), waiting) {
         case (nil, _): break
         case (.deliveriesLost(let directory), _):
-            status.failures += 1
-            host.report(store.kind == .directory ? .archiveEmptied(path: directory) : .remoteEmptied(directory))
-            startOver(after: contents.state.index)
+            inquiry = Inquiry(request: mailbox.requestCatchUp(), loss: (directory, waiting))
         case (.notListed(let error), let file?): fail(file.name, error, at: now)
         case (.notListed(let error), nil), (.problem(let error), _): report(error)
         }
@@ -378,11 +443,11 @@ final class Shipper {
     ///
     /// - Parameter previous: The destination that must have a file first.
     func start(_ contents: HistoryContents, staged: HistoryItem?, after previous: Shipper?, at time: ArchiverTime) {
+        presentTimeline = contents.timeline
         let items = next(contents, staged: staged)
         if !items.contains(where: \.file.isBase) { baseRetry = Retry() }
-        guard time.monotonic >= retry.notBefore else { return }
+        guard inquiry == nil, time.monotonic >= retry.notBefore else { return }
         let present = site(of: contents.timeline)
-        records?.update(contents, progress)
         // The record follows the first file of the timeline, and precedes all others.
         if let records, audit?.view != nil, progress.lastIndex(of: contents.timeline) != nil,
             contents.timeline != Timeline.unassigned, !isRecorded(contents.timeline)
@@ -441,8 +506,10 @@ final class Shipper {
                 return
             }
             // A founder has recorded the other timelines itself, and has not seen what they have uploaded since.
-            if item.timeline == contents.timeline, !(isFounding && settings.restoresAutomatically) {
-                delivery.records = records?.seenRecords(missingFrom: view, isRecorded: isRecorded(item.timeline)) ?? []
+            if role == .beganWithData, item.timeline == contents.timeline, !view.hasOwnFile,
+                !(isFounding && settings.restoresAutomatically)
+            {
+                delivery.records = view.unseen
             }
         }
         delivery.isFirst = progress.isEmpty
@@ -479,7 +546,7 @@ final class Shipper {
 
     /// Ends the deliveries of a process that stops.
     func cancel(_ contents: HistoryContents) {
-        audit?.cancel()
+        audit?.stop()
         records?.cancel()
         for delivery in running { delivery.job.cancellation.cancel() }
         guard let segment = contents.segments.first(where: awaits) else { return }
@@ -494,8 +561,9 @@ final class Shipper {
         // The lag covers only the files that still wait, so it says nothing about entries that have been dropped.
         let isContinued = max(progress.end, progress.base) >= contents.window().start.index
         let startsWithBase = progress.end == 0 && progress.base > 0 && progress.baseTimeline == contents.timeline
-        status.outlook = audit?.outlook
-        if audit != nil, isFailing, status.outlook != .twoHistories {
+        // Only a listing can show that a later process runs on an old volume.
+        status.outlook = audit == nil && isFirstProcess ? .clear : audit?.outlook
+        if audit != nil, isFailing, ![.twoHistories, .disputed].contains(status.outlook) {
             status.outlook = isContradicted ? .otherTimeline : .unreachable
         }
         status.isRestorable =

@@ -38,19 +38,33 @@ final class ArchiveAudit {
         /// The index of the base snapshot from which a restore would start.
         var base: UInt64 = 0
         var nameCount = 0
+        /// The last index that the timeline has in the archive.
+        var end: UInt64 = 0
+        let disputes: Disputes
+        /// See `RemoteListing.objection`.
+        var objection: RemoteRecord?
+    }
+
+    private enum Comparison: Sendable {
+        case agreeing(Set<SegmentOverlap>)
+        case twoHistories(SegmentOverlap)
     }
 
     private enum Stage {
         /// The progress is that of the start, because the listing may lack what was delivered since.
         case listing(ArchiverJob<Survey>, ArchiveSite, ArchiveProgress)
         /// The outlook holds if no overlap has two histories.
-        case comparing(ArchiverJob<Set<SegmentOverlap>>, RestoreOutlook?)
+        case comparing(ArchiverJob<Comparison>, ArchiveSite, RestoreOutlook?)
     }
 
     private let interval: Int64
     /// Whether an archive command may take files out of the directory, so that a missing one is no fault.
     private let mayFilesLeave: Bool
+    private let role: TimelineRole
     private let host: ArchiverHost
+    private let recorder: DisputeRecorder
+    /// As of the last listing of the present timeline.
+    private var listed: (disputes: Disputes, end: UInt64)?
     private var stage: Stage?
     /// The start of the next listing. It is `max` while one runs, unless a delivery has outdated that one.
     private var dueAt = MonotonicTime.min
@@ -68,10 +82,12 @@ final class ArchiveAudit {
     /// For the member's present timeline; nil until it is known.
     private(set) var outlook: RestoreOutlook?
 
-    init(interval: Int64, mayFilesLeave: Bool, host: ArchiverHost) {
+    init(interval: Int64, mayFilesLeave: Bool, role: TimelineRole, mailbox: ArchiveMailbox, host: ArchiverHost) {
         self.interval = min(interval, 3600 * HistorySettings.second)
         self.mayFilesLeave = mayFilesLeave
+        self.role = role
         self.host = host
+        recorder = DisputeRecorder(mailbox: mailbox, host: host)
     }
 
     var isListing: Bool { if case .listing = stage { true } else { false } }
@@ -122,21 +138,25 @@ final class ArchiveAudit {
     private func startListing(at site: ArchiveSite, _ progress: ArchiveProgress) {
         guard stage == nil else { return }
         dueAt = .max
-        let job = ArchiverJob(.audit, on: host) { [mayFilesLeave] (cancellation) throws(StorageError) in
+        let job = ArchiverJob(.audit, on: host) { [mayFilesLeave, role] (cancellation) throws(StorageError) in
             try site.store.prepare(isNew: progress.isEmpty)
-            return try Self.survey(site, mayFilesLeave ? ArchiveProgress() : progress, cancellation)
+            return try Self.survey(site, mayFilesLeave ? ArchiveProgress() : progress, role: role, cancellation)
         }
         stage = .listing(job, site, progress)
     }
 
-    private static func survey(_ site: ArchiveSite, _ progress: ArchiveProgress, _ cancellation: CancellationToken)
+    private static func survey(
+        _ site: ArchiveSite, _ progress: ArchiveProgress, role: TimelineRole, _ cancellation: CancellationToken
+    )
         throws(StorageError) -> Survey
     {
         let timeline = site.timeline
         let listing = try site.store.list(site.directory, cancellation)
         let entries = listing[site.prefix]
         let delivered = progress.lastIndex(of: timeline.number)
-        var survey = Survey(view: ArchiveView(timeline, entries, member: site.member, delivered: delivered))
+        var survey = Survey(
+            view: ArchiveView(timeline, entries, member: site.member, delivered: delivered), disputes: Disputes(listing)
+        )
         let extent = ListedExtent(entries.lazy.map(\.file))
         let readable = entries.lazy.filter { !$0.isCold }
         survey.hasLostDeliveries =
@@ -151,16 +171,20 @@ final class ArchiveAudit {
             survey.overlaps += pairs.suffix(1000)
         }
         survey.base = extent.base
+        survey.end = extent.end
         survey.nameCount = listing.count
         let rivalry: RestoreOutlook?
         if site.store.kind == .remote {
             let remote = RemoteListing(listing)
             survey.isRecorded = remote.recordedRevisions[timeline] != nil
             survey.view.unseen = remote.neverSeen(by: timeline)
+            survey.objection = remote.objection(by: timeline)
             rivalry = remote.rivalry(for: timeline)
-        } else if entries.first?.file.start == 0 {
-            // A directory has no records, and a restore asks for the timeline whenever there are several. That is only
-            // a conflict if this one began with an empty store, and so continues none of the others.
+        } else if survey.disputes.contains(timeline) {
+            rivalry = .disputed
+        } else if role == .beganEmpty, entries.first?.file.start == 0 {
+            // In a directory, a restore asks for the timeline whenever there are several. That is only a conflict if
+            // this one continues none of the others, and it ends when the first segment is pruned.
             let names = try site.store.list(site.store.path, cancellation).otherNames
             rivalry = names.compactMap { Timeline($0) }.contains { $0 != timeline } ? .noLatestTimeline : nil
         } else {
@@ -197,7 +221,7 @@ final class ArchiveAudit {
                 update(.unreachable)
                 return isViewInUse ? .problem(error) : .notListed(error)
             }
-        case .comparing(let job, let listed):
+        case .comparing(let job, let site, let listed):
             guard let result = job.result else { return nil }
             stage = nil
             if job.cancellation.isCancelled {
@@ -205,11 +229,18 @@ final class ArchiveAudit {
                 return nil
             }
             do throws(StorageError) {
-                agreeing.formUnion(try result.get())
-                outlook = listed
-                return nil
+                switch try result.get() {
+                case .agreeing(let overlaps):
+                    agreeing.formUnion(overlaps)
+                    outlook = listed
+                    return nil
+                case .twoHistories(let overlap):
+                    outlook = .twoHistories
+                    dispute(site, at: overlap.index, proof: .contradiction)
+                    throw overlap.conflict(at: site)
+                }
             } catch {
-                if case .rejected = error { outlook = .twoHistories } else { update(.unreachable) }
+                update(.unreachable)
                 dueAt = min(dueAt, now + interval)
                 return .problem(error)
             }
@@ -235,16 +266,20 @@ final class ArchiveAudit {
         }
         if !isViewInUse { view = survey.view }
         guard isPresent else { return nil }
+        self.listed = (survey.disputes, survey.end)
+        if let objection = survey.objection { recorder.propose(objection, at: site, proof: .rival) }
+        if survey.end > member.lastIndex { dispute(site, at: survey.end, proof: .entries(upTo: survey.end)) }
         // A file of this member that it does not remember may have another history. The next delivery compares it.
         let isKnown =
             progress.lastIndex(of: site.timeline.number) != nil
             && survey.view.ownEnd <= deliveredEnd
         // Before its first delivery an archive may well be empty, but a fault that is known stays one.
-        var listed = isKnown || survey.outlook != .clear && survey.outlook == outlook ? survey.outlook : nil
+        let isFault: Bool = survey.outlook == .disputed || survey.outlook != .clear && survey.outlook == outlook
+        var listed = isKnown || isFault ? survey.outlook : nil
         if mayFilesLeave, listed == .empty || listed == .gap { listed = nil }
         // An idle member has no delivery that would notice this.
         let conflict = survey.view.conflict(withLogEndingAt: max(member.progress.end, member.lastIndex), at: site)
-        if conflict != nil {
+        if conflict != nil, listed != .disputed {
             listed = .otherTimeline
             update(listed)
         }
@@ -258,17 +293,15 @@ final class ArchiveAudit {
             let job = ArchiverJob(.audit, on: host) { (cancellation) throws(StorageError) in
                 try Self.compare(unknown, at: site, base: base, cancellation)
             }
-            stage = .comparing(job, listed)
+            stage = .comparing(job, site, listed)
         }
         return conflict.map(Finding.problem)
     }
 
-    /// Returns the overlaps whose files agree.
-    ///
-    /// - Throws: `rejected` if one has two histories, and `failed` if that could not be found out.
+    /// - Throws: If it could not be found out whether they agree.
     private static func compare(
         _ overlaps: [SegmentOverlap], at site: ArchiveSite, base: UInt64, _ cancellation: CancellationToken
-    ) throws(StorageError) -> Set<SegmentOverlap> {
+    ) throws(StorageError) -> Comparison {
         var agreeing: Set<SegmentOverlap> = []
         for overlap in overlaps.reversed() {
             let hasOneHistory: Bool
@@ -279,22 +312,47 @@ final class ArchiveAudit {
                 if isDispensable, !cancellation.isCancelled { continue }
                 throw .failed("two overlapping segments of \(site.directory) could not be compared: \(error)")
             }
-            guard hasOneHistory else {
-                throw .rejected(
-                    "\(overlap.earlier.file.name) and \(overlap.later.file.name) in \(site.directory) have different "
-                        + "histories for the same indexes, so the archive cannot be restored. A clone or an old copy of "
-                        + "the data directory has written there; stop any clone, and "
-                        + site.store.adviceOnConflict(in: site.directory))
-            }
+            guard hasOneHistory else { return .twoHistories(overlap) }
             agreeing.insert(overlap)
         }
-        return agreeing
+        return .agreeing(agreeing)
     }
 
-    func cancel() {
+    // MARK: Disputes
+
+    var isDisputing: Bool { recorder.isRunning }
+
+    /// Called for a file of the present timeline that the archive contradicts. If the archive is also ahead of the member,
+    /// the listing has asked the leader about that.
+    func handleContradiction(at site: ArchiveSite, lastIndex: UInt64) {
+        if let end = listed?.end, end <= lastIndex { dispute(site, at: end, proof: .contradiction) }
+    }
+
+    private func dispute(_ site: ArchiveSite, at index: UInt64, proof: DisputeRecorder.Proof) {
+        guard let record = listed?.disputes.record(against: site.timeline, at: index) else { return }
+        recorder.propose(record, at: site, proof: proof)
+    }
+
+    /// See `DisputeRecorder.step`.
+    func recordDisputes() -> Result<RemoteRecord, StorageError>? {
+        let result: Result<RemoteRecord, StorageError>? = recorder.step()
+        if case .success = result {
+            listed = nil
+            dueAt = .min
+        }
+        return result
+    }
+
+    /// Ends all work of a process that stops.
+    func stop() {
+        cancel()
+        recorder.cancel()
+    }
+
+    private func cancel() {
         switch stage {
         case .listing(let job, _, _): job.cancellation.cancel()
-        case .comparing(let job, _): job.cancellation.cancel()
+        case .comparing(let job, _, _): job.cancellation.cancel()
         case nil: break
         }
     }

@@ -36,6 +36,15 @@ struct SegmentOverlap: Hashable, Sendable {
         return overlaps
     }
 
+    /// The error for two files that do not agree.
+    func conflict(at site: ArchiveSite) -> StorageError {
+        .rejected(
+            "\(earlier.file.name) and \(later.file.name) in \(site.directory) have different "
+                + "histories for the same indexes, so the archive cannot be restored. A clone or an old copy of "
+                + "the data directory has written there; stop any clone, and "
+                + site.store.adviceOnConflict(in: site.directory))
+    }
+
     /// Fetches both files, and compares them.
     ///
     /// - Throws: `corrupted` if one of them is.

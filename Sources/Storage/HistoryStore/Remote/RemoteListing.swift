@@ -17,6 +17,8 @@ package struct RemoteListing: Sendable {
         /// There is no timeline, and nothing proves that there never was one.
         case noData
         case noLatestTimeline
+        /// The timeline would be restored, but a running cluster has objected.
+        case disputed(Timeline)
     }
 
     /// The last index of each timeline; 0 if it is known to exist, but no file tells an index.
@@ -29,9 +31,11 @@ package struct RemoteListing: Sendable {
     package private(set) var recordedRevisions: [Timeline: UInt64] = [:]
     private var records: Set<RemoteRecord> = []
     private var seenEnds: [Timeline: [Timeline: UInt64]] = [:]
-    private var lastChoice: UInt64 = 0
+    private let disputes: Disputes
+    private var lastChoice: UInt64 { disputes.lastChoice }
 
     package init(_ listing: ArchiveListing) {
+        disputes = Disputes(listing)
         // Files that an archive command has encrypted, if the archive began with one.
         var encoded: [Timeline?: [HistoryFile]] = [:]
         // Newer versions of rclone leave such a file when an upload is interrupted.
@@ -62,14 +66,13 @@ package struct RemoteListing: Sendable {
     private mutating func add(_ record: RemoteRecord) {
         records.insert(record)
         switch record {
-        case .newArchive: break
+        case .newArchive, .chosen, .disputed: break
         case .seen(let observer, let other, let end):
             let known = seenEnds[observer]?[other] ?? 0
             seenEnds[observer, default: [:]][other] = max(known, end)
         case .timeline(let timeline, let revision):
             ends[timeline] = 0
             recordedRevisions[timeline] = max(revision, recordedRevisions[timeline] ?? 0)
-        case .chosen(let number, _, _, _): lastChoice = max(lastChoice, number)
         }
     }
 
@@ -80,9 +83,24 @@ package struct RemoteListing: Sendable {
 
     package var verdict: Verdict {
         guard !ends.isEmpty else { return isUnused && records.contains(.newArchive) ? .startEmpty : .noData }
+        guard let target else { return .noLatestTimeline }
+        return disputes.contains(target.timeline) ? .disputed(target.timeline) : .restore(target)
+    }
+
+    /// The chosen state, or else the latest.
+    private var target: Target? {
         var targets = chosenTargets
         if targets.isEmpty { targets = timelines.filter(isLatest).map { Target(timeline: $0) } }
-        return targets.count == 1 ? .restore(targets[0]) : .noLatestTimeline
+        return targets.count == 1 ? targets[0] : nil
+    }
+
+    /// The record with which a running cluster objects to a rival that has replaced its timeline; nil if there is none,
+    /// or if a person has chosen it.
+    func objection(by timeline: Timeline) -> RemoteRecord? {
+        guard chosenTargets.isEmpty, let rival = target?.timeline, end(of: timeline, seenBy: rival) != nil,
+            rival != timeline
+        else { return nil }
+        return disputes.record(against: rival, at: ends[rival] ?? 0)
     }
 
     /// A timeline that another has seen was replaced by that one, or rejected by a person.
@@ -117,6 +135,7 @@ package struct RemoteListing: Sendable {
         switch verdict {
         case .startEmpty, .noData: .empty
         case .noLatestTimeline: .noLatestTimeline
+        case .disputed: .disputed
         case .restore(let target): target == Target(timeline: timeline) ? nil : .otherTimeline
         }
     }
@@ -148,7 +167,7 @@ package struct RemoteListing: Sendable {
     /// chosen one, because every return ends its choice that way.
     package var lapsedChoice: Target? {
         guard chosenTargets.isEmpty, let choice = lastChoices.first?.target else { return nil }
-        if case .restore(let latest) = verdict, latest.timeline != choice.timeline { return nil }
+        if let latest = target, latest.timeline != choice.timeline { return nil }
         return choice
     }
 

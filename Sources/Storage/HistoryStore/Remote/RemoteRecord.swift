@@ -1,6 +1,7 @@
 import StorageFiles
 
-/// An empty file in a remote archive, whose name is all that it says. See docs/architecture/remote-archive.md#records.
+/// An empty file in an archive, whose name is all that it says. A directory has only `disputed`. See
+/// docs/architecture/remote-archive.md#records.
 package enum RemoteRecord: Hashable, Sendable {
     case newArchive
     /// When `by` replaced the other timeline, or a person chose it, the other ended at this index.
@@ -9,6 +10,9 @@ package enum RemoteRecord: Hashable, Sendable {
     case timeline(Timeline, revision: UInt64)
     /// The index 0 stands for the end of the timeline.
     case chosen(number: UInt64, Timeline, index: UInt64, digest: UInt64)
+    /// A running cluster has shown that the timeline, as it was at this index, is not that cluster's history. It counts
+    /// while `choice` is the number of the last choice.
+    case disputed(choice: UInt64, Timeline, index: UInt64)
 
     package var name: String {
         switch self {
@@ -16,6 +20,7 @@ package enum RemoteRecord: Hashable, Sendable {
         case .seen(let observer, let other, let end): "seen.\(observer).\(other).\(end)"
         case .timeline(let timeline, let revision): "timeline.\(timeline).\(revision)"
         case .chosen(let number, let timeline, let index, let digest): "chosen.\(number).\(timeline).\(index).\(digest)"
+        case .disputed(let choice, let timeline, let index): "disputed.\(choice).\(timeline).\(index)"
         }
     }
 
@@ -28,6 +33,7 @@ package enum RemoteRecord: Hashable, Sendable {
         case (0, 0): self = .newArchive
         case (2, 1): self = .seen(by: timelines[0], other: timelines[1], end: numbers[0])
         case (1, 1): self = .timeline(timelines[0], revision: numbers[0])
+        case (1, 2): self = .disputed(choice: numbers[0], timelines[0], index: numbers[1])
         case (1, 3): self = .chosen(number: numbers[0], timelines[0], index: numbers[1], digest: numbers[2])
         default: return nil
         }

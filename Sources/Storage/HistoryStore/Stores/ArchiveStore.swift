@@ -72,12 +72,15 @@ extension ArchiveStore {
         kind == .directory && FileOperations.isAbsent(directory + "/" + file.name)
     }
 
-    /// Adds records to a remote, in order. Each is uploaded like any file, because a bucket with Object Lock wants a
+    /// Adds records, in order. Each is uploaded like any file, because a bucket with Object Lock wants a
     /// checksum, which `rclone touch` does not send through `crypt`.
     ///
-    /// - Parameter scratch: A local path for an empty file.
+    /// - Parameters:
+    ///   - directory: Nil for `path`.
+    ///   - scratch: A local path for an empty file.
     package func add(
-        _ records: [RemoteRecord], scratch: String, _ cancellation: CancellationToken = CancellationToken()
+        _ records: [RemoteRecord], in directory: String? = nil, scratch: String,
+        _ cancellation: CancellationToken = CancellationToken()
     )
         throws(StorageError)
     {
@@ -85,7 +88,7 @@ extension ArchiveStore {
             try FileOperations.makeDurableDirectory(FileOperations.directoryOf(scratch), withParents: false)
             try FileOperations.replace(scratch, with: "")
             defer { try? FileOperations.remove(scratch) }
-            _ = try put(scratch, as: record.name, in: path, replacing: false, cancellation)
+            _ = try put(scratch, as: record.name, in: directory ?? path, replacing: false, cancellation)
         }
     }
 

@@ -6,6 +6,8 @@ package enum MarkerFile: String, CaseIterable {
     /// `--force-new-cluster` has acted. A flag that is left in a unit file would otherwise remove the members that were
     /// added since, at every start.
     case forced
+    /// `--force-new-cluster` has begun the present timeline on this member. Unlike `forced`, it stays.
+    case survivor
     /// `--auto-join` is still founding the cluster, so this member admits no client.
     case founding
     /// Beside `founding`: this member may still give up the cluster.
@@ -40,7 +42,8 @@ package enum MarkerFile: String, CaseIterable {
 
     /// Marks a copy that keeps the member's identity like its source. The copy has a new log.
     package static func carryOver(from source: DataDirectory, to copy: DataDirectory) throws(StorageError) {
-        for marker in [diverged, forced, provisional, founding, noSpace, recording] where marker.exists(in: source) {
+        for marker in [diverged, forced, survivor, provisional, founding, noSpace, recording]
+        where marker.exists(in: source) {
             try marker.create(in: copy)
         }
     }

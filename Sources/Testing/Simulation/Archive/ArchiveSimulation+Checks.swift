@@ -27,6 +27,11 @@ extension ArchiveSimulation {
             }
             let problems = Set(reports.compactMap(\.outlook)).subtracting([.clear])
             guard !problems.isEmpty else { throw Violation("status", "no member names the conflict: \(summary)") }
+            let listing: ArchiveListing = try ArchiveSource(archive.bucket).list(
+                archive.directory(of: cluster.timeline))
+            guard hidesData || Disputes(listing).contains(cluster.timeline) else {
+                throw Violation("dispute", "a restore would not ask, although the members report \(summary)")
+            }
             for problem in problems { count("outlook \(problem.rawValue)") }
             return
         }

@@ -302,6 +302,8 @@ package final class ArchiveSimulation {
             process.archiver.mailbox.receive(
                 StateReport(status: .serving, digests: [], archives: reports), from: peer.identity.member)
         }
+        let mailbox: ArchiveMailbox = process.archiver.mailbox
+        if let request = mailbox.catchUpRequest { mailbox.answer(request, caughtUpAt: UInt64(cluster.log.count)) }
         let (work, events) = process.step(at: readClock())
         for event in events { try observe(event, of: member, cluster) }
         for work in work {
@@ -365,6 +367,10 @@ package final class ArchiveSimulation {
         if let record = RemoteRecord(name: name) {
             note("\(member.volume) adds \(name)")
             if case .seen = record { count("timelines replaced") }
+            if case .disputed = record {
+                count("timelines disputed")
+                guard safety.hasFiles(foreignTo: cluster) else { throw Violation("dispute", "\(name) has no cause") }
+            }
             return try safety.stored(record, beganEmpty: scenario != .forcedNewCluster)
         }
         guard let file = HistoryFile(name: name), let timeline = file.prefix ?? Archive.timeline(of: directory) else {

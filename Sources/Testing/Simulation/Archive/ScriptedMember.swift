@@ -121,6 +121,7 @@ final class ScriptedProcess {
         let directory = member.directory
         try FileOperations.removeTree(directory.transfer)
         try FileOperations.makeDirectories(directory.transfer)
+        if isForcing { try MarkerFile.survivor.create(in: directory) }
         store = try StateWriter(directory.stateDatabase, maxV2Events: World.maxV2Events)
         machine = try StateMachine(
             reader: StateReader(path: directory.stateDatabase, as: .reader), maxV2Events: World.maxV2Events)
@@ -130,7 +131,7 @@ final class ScriptedProcess {
             report: { [outbox] in outbox.events.append($0) })
         archive.connect(&host)
         archiver = Archiver(
-            directory, settings, writer: writer, logEnd: Index(UInt64(member.logEnd)), beganWithData: isForcing,
+            directory, settings, writer: writer, logEnd: Index(UInt64(member.logEnd)),
             lock: StateFileLock(), host: host)
         machine.isRecording = true
         store.history = writer

@@ -35,6 +35,9 @@ final class SimulatedFiles: ReplicaFiles {
     var archiveReports: [ArchiveReport] { mailbox?.outgoing ?? [] }
     func passToArchiver(_ report: StateReport, from member: MemberID) { mailbox?.receive(report, from: member) }
     func archive(upTo index: Index) { mailbox?.recordCaughtUp(at: index.value) }
+    var catchUpRequest: Int? { mailbox?.catchUpRequest }
+    func answerCatchUp(_ request: Int, at index: Index) { mailbox?.answer(request, caughtUpAt: index.value) }
+    func handleLostLeader() {}
     func suspendArchiving(_ isSuspended: Bool) {}
 
     func checkState(onSound: @escaping () -> Void) {
