@@ -29,9 +29,26 @@ struct ClusterHealthTests {
         return ClusterHealth(members: ids.map { id in .with { $0.id = UInt64(id) } }, answers: answers)
     }
 
-    private func archive(_ changes: [String: Int] = [:]) -> String {
+    private func archive(_ changes: [String: Int] = [:], at destination: String = "remote", isListed: Bool = true)
+        -> String
+    {
         ["lag_seconds": 0, "restorable": 1, "newest_index": 9].merging(changes) { $1 }
-            .map { "etclite_archive_\($0){destination=\"remote\"} \($1)\n" }.joined()
+            .map { "etclite_archive_\($0){destination=\"\(destination)\"} \($1)\n" }.joined()
+            + (isListed ? "etclite_archive_restore_blocked{destination=\"\(destination)\",reason=\"none\"} 0\n" : "")
+    }
+
+    @Test func writeThatTheSampledLagOmitsIsAtRisk() {
+        #expect(health(archive() + "etcd_server_proposals_applied_total 9").bestArchive?.lossSeconds == 0)
+        #expect(health(archive() + "etcd_server_proposals_applied_total 10").bestArchive?.lossSeconds == 1)
+    }
+
+    @Test func archiveThatNoMemberHasCheckedPromisesNothing() {
+        let command = archive(at: "command", isListed: false)
+        for unchecked in [health(archive(isListed: false)), health(command), health(command, archive(at: "command"))] {
+            #expect(unchecked.verdict == .unknown && unchecked.bestArchive == nil)
+        }
+        let both = health(command + archive(at: "dir"))
+        #expect(both.verdict == .healthy && both.bestArchive?.archive.destination == "command")
     }
 
     /// The rules, with each `runbook_url` as Prometheus expands it if no base is set.

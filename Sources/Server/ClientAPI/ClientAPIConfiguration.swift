@@ -33,6 +33,8 @@ package struct ClientAPIConfiguration: Sendable {
     package var featureGates: [FeatureGateState] = []
     /// The source of the scrub's metrics.
     package var scrubber: Scrubber?
+    /// Whether `--initial-root-password-file` is set.
+    package var hasRootPassword: Bool = false
     package var loopTurns = LoopTurns()
 
     package init() {}

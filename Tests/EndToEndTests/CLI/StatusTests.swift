@@ -114,6 +114,20 @@ struct StatusTests {
             "Degraded", "--archive-command of default failed", "docs/runbooks/failing-archive.md",
             "are lost: the writes of the last",
             at: server.port)
+        Files.remove(testDir("broken"))
+        try server.stop()
+        try server.restart()
+        try expect("Unknown", "add --archive-dir", "all disks are lost: not known", at: server.port)
+    }
+
+    @Test func checkDoesNotNeedAHistoryThatIsBusy() throws {
+        let server = try Server(testDir("data"), environment: ["ETCLITE_FAILPOINT": "tree.write.begin:600000ms"])
+        defer { server.kill() }
+        _ = try V3JSONClient(port: server.port).put("k", "1")
+        try expect("Healthy", at: server.port, flags: ["--command-timeout", "2s"])
+        try expect(
+            "Unknown", "the history could not be read", at: server.port,
+            flags: ["--command-timeout", "2s", "--history"])
     }
 
     @Test func alarmIsAProblemButNoLossOfTheQuorum() throws {

@@ -155,6 +155,14 @@ tests:
         exp_samples: [{labels: '{job="bad"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'etclite_root_password_unused{job="bad"}', values: 1x60}
+      - {series: 'etclite_root_password_unused{job="good"}', values: 0x60}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="EtcliteAuthenticationOff",alertstate="firing"})
+        eval_time: 50m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'etclite_tls_days_until_expiry{job="bad"}', values: 3x60}
       - {series: 'etclite_tls_days_until_expiry{job="good"}', values: 90x60}
     promql_expr_test:

@@ -145,6 +145,13 @@ groups:
         annotations:
           summary: A certificate or a CA expires within two weeks. Replace its file.
           runbook_url: '{{ $externalLabels.runbook_base }}docs/operations.md#rotate-certificates'
+      - alert: EtcliteAuthenticationOff
+        expr: max by (job) (etclite_root_password_unused) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Anyone can read and write the keys, although a root password is configured. Add the user root, and turn authentication on.
+          runbook_url: '{{ $externalLabels.runbook_base }}docs/securing.md'
   - name: etclite-recovery
     rules:
       - alert: EtcliteArchiveBehind
@@ -171,7 +178,7 @@ groups:
           summary: The latest changes cannot be restored, because of a gap or a file in cold storage. Run etcliteutl verify on the archive.
           runbook_url: '{{ $externalLabels.runbook_base }}docs/runbooks/failing-archive.md'
       - alert: EtcliteArchiveConflict
-        expr: max by (job, destination) (etclite_archive_restore_blocked{reason=~"other_timeline|no_latest_timeline"}) == 1
+        expr: max by (job, destination) (etclite_archive_restore_blocked{reason=~"other_timeline|no_latest_timeline|disputed"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:

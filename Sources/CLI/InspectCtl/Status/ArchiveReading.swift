@@ -12,7 +12,11 @@ struct ArchiveReading {
     }
 
     var flag: String { "--archive-" + destination }
-    var lag: Double { self["lag_seconds"] ?? .infinity }
+    /// The metric is sampled a few times a second, so only the indexes show the newest writes.
+    var lag: Double {
+        let sampled: Double = self["lag_seconds"] ?? .infinity
+        return sampled == 0 && hasEntries && self["newest_index"] ?? 0 < member.applied ? 1 : sampled
+    }
     var newestEntryAge: Double { self["newest_entry_age_seconds"] ?? .infinity }
     /// The result of the member's last listing. Release 1.2 reports that only for a remote, and as an obstacle to a return.
     var outlook: RestoreOutlook? {
@@ -21,6 +25,12 @@ struct ArchiveReading {
     }
     /// The metric follows what the member has delivered, and a listing may show that some of it is gone or out of reach.
     var isRestorable: Bool { self["restorable"] == 1 && ![.empty, .gap, .coldStorage].contains(outlook) }
+    /// Whether the member knows that the archive has its own history. A command gets only the files that a directory has
+    /// accepted, if there is one.
+    var isChecked: Bool {
+        outlook != nil
+            || destination == "command" && member.archives.contains { $0.destination == "dir" && $0.isChecked }
+    }
     /// False during the first interval of a new archive.
     var hasEntries: Bool { self["newest_index"] ?? 0 > 0 }
 
@@ -43,6 +53,12 @@ struct ArchiveReading {
         } else if outlook == .otherTimeline {
             found.append(
                 Problem(.archiveConflict, "a restore from \(flag) would give another state than this cluster's"))
+        } else if outlook == .disputed {
+            found.append(
+                Problem(
+                    .archiveConflict,
+                    "\(flag) has writes that a running cluster has given up, or those of a copy, so a restore would ask"
+                ))
         }
         let interval = self["interval_seconds"] ?? 0
         if lag > max(Problem.Limit.archiveLagSeconds, Problem.Limit.archiveLagIntervals * interval) {
@@ -70,6 +86,7 @@ extension MemberReading {
         case "empty": "wait, because the archive lists no data"
         case "no_latest_timeline": "wait for you to choose a timeline"
         case "other_timeline": "restore another timeline or an earlier point in time"
+        case "disputed": "wait for you to choose, because a running cluster has disputed the latest timeline"
         case "gap": "wait, because the archive has a gap"
         case "two_histories": "wait, because two copies of the cluster have written to the archive"
         case "cold_storage": "wait, because files that it needs are in cold storage"

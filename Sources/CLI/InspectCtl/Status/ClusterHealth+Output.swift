@@ -30,6 +30,9 @@ extension ClusterHealth {
             return (seconds > 0 ? "the writes of the last \(seconds.timeText)" : "nothing")
                 + (best.destination == "dir" ? ", if the volume of \(best.flag) survives" : "")
         }
+        if isCommandUnchecked || awaitsCheck, !serving.isEmpty {
+            return "not known, because the members have not seen what the archive holds"
+        }
         if let archive = restorableArchives.max(by: { $0.member.applied < $1.member.applied }) {
             return "not known without a quorum; \(archive.flag) "
                 + (archive.lag > 0

@@ -78,6 +78,13 @@ struct ClusterHealth {
         for obstacle in readings.filter(\.isReturnEnabled).compactMap(\.returnObstacle) {
             add(Problem(.returnBlocked, "after a loss of all disks, the cluster would \(obstacle)"))
         }
+        if isCommandUnchecked {
+            unseen.append(
+                "whether --archive-command has this cluster's history, since an old volume may have been put back at a "
+                    + "restart; add --archive-dir or use --archive-remote, which the members check")
+        } else if problems.isEmpty, awaitsCheck, !awaitsListing {
+            unseen.append("whether the archive has this cluster's history, which no member has checked yet; try again")
+        }
         if awaitsListing {
             unseen.append("the remote archive, which no member has checked yet; try again")
         }
@@ -182,6 +189,20 @@ struct ClusterHealth {
         return archives.filter { $0.isRestorable && !spoiled.contains($0.destination) }
     }
 
+    /// The restorable archives that are known to have this cluster's history. A member that has joined cannot tell that of
+    /// a command, so there all members must know it.
+    private var checkedArchives: [ArchiveReading] {
+        let isCommandChecked: Bool = archives.allSatisfy { $0.destination != "command" || $0.isChecked }
+        return restorableArchives.filter { $0.isChecked && ($0.destination != "command" || isCommandChecked) }
+    }
+
+    /// True until a listing has shown that the archive has this cluster's history.
+    var awaitsCheck: Bool { !restorableArchives.isEmpty && checkedArchives.isEmpty && !isCommandUnchecked }
+
+    var isCommandUnchecked: Bool {
+        !restorableArchives.isEmpty && checkedArchives.isEmpty && archives.allSatisfy { $0.destination == "command" }
+    }
+
     /// True from the start of a timeline, or of an archive, until a file has arrived there.
     var awaitsFirstUpload: Bool {
         !archives.isEmpty && restorableArchives.isEmpty && !archives.contains(where: \.hasEntries)
@@ -216,7 +237,7 @@ struct ClusterHealth {
     ///
     /// A member without a quorum read does not count, because it cannot know which writes its archive lacks.
     var bestArchive: (archive: ArchiveReading, lossSeconds: Double)? {
-        let usable = restorableArchives.filter { $0.member.fault == nil }.sorted { $0.lag < $1.lag }
+        let usable = checkedArchives.filter { $0.member.fault == nil }.sorted { $0.lag < $1.lag }
         guard let best = usable.first(where: { $0.destination != "dir" }) ?? usable.first else { return nil }
         guard best.lag > 0 else { return (best, 0) }
         // A lag runs from the moment at which its member has applied the write, which is late if it had to catch up. So

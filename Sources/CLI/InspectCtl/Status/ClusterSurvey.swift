@@ -112,7 +112,12 @@ struct ClusterSurvey: Sendable {
         async let fault = fault(at: endpoint)
         do {
             let page = try await get("/metrics", at: endpoint)
-            let reading = MemberReading(metrics: ScrapedMetrics(page: page.body), fault: await fault)
+            var reading = MemberReading(metrics: ScrapedMetrics(page: page.body), fault: await fault)
+            // Only after its quorum read has the member applied each write that the archive should have.
+            if reading.fault == nil, reading.archives.contains(where: { $0.lag == 0 }) {
+                let current: HTTPClientResponse = try await get("/metrics", at: endpoint)
+                reading = MemberReading(metrics: ScrapedMetrics(page: current.body), fault: nil)
+            }
             if reading.release == nil {
                 answer.failure =
                     "it has no metrics of an etclite member (HTTP \(page.status)); "

@@ -13,6 +13,11 @@ struct HistorySummary: Sendable {
     /// The reasons why members or parts of their history are missing.
     let warnings: [String]
 
+    /// The history has not answered in time, as while a member records a large deletion.
+    struct Timeout: Error {
+        let error: CommandError
+    }
+
     /// Ends within two rounds, of which a member that does not answer costs one.
     static func read(_ invocation: V3.Invocation, _ client: V3.Client, as user: V3.Credentials?, round: Duration)
         async throws -> HistorySummary
@@ -25,7 +30,7 @@ struct HistorySummary: Sendable {
             try await client.authenticated(as: usesToken ? user : nil)
         }
         let noHistory = CommandError(v3: "the history could not be read \(advice). --consistency s needs no quorum")
-        return try await run(until: deadline, orThrow: noHistory) {
+        return try await run(until: deadline, orThrow: Timeout(error: noHistory)) {
             var connection = try InspectClient(invocation, v3, basicUser: usesToken ? nil : user, usesToken: usesToken)
             connection.memberTimeout = round
             let history = try await HistoryClient(connection, space: invocation.keySpace, console: invocation.console)
@@ -36,7 +41,7 @@ struct HistorySummary: Sendable {
     }
 
     private static func run<Value: Sendable>(
-        until deadline: ContinuousClock.Instant, orThrow late: CommandError,
+        until deadline: ContinuousClock.Instant, orThrow late: any Error,
         _ body: @escaping @Sendable () async throws -> Value
     ) async throws -> Value {
         // A task group would wait for `body`, and a connection attempt does not end when it is cancelled.

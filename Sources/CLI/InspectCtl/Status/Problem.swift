@@ -18,6 +18,7 @@ struct Problem: Equatable {
         case walPinned = "WALPinned"
         case connectionsHigh = "ConnectionsHigh"
         case certificateExpires = "CertificateExpires"
+        case authenticationOff = "AuthenticationOff"
         case archiveBehind = "ArchiveBehind"
         case archiveFailing = "ArchiveFailing"
         case archiveNotRestorable = "ArchiveNotRestorable"
@@ -42,6 +43,7 @@ struct Problem: Equatable {
             case .certificateExpires: "docs/operations.md#rotate-certificates"
             case .archiveBehind, .archiveFailing, .archiveNotRestorable, .archiveConflict:
                 "docs/runbooks/failing-archive.md"
+            case .authenticationOff: "docs/securing.md"
             case .returnBlocked: "docs/runbooks/cluster-waits-for-its-archive.md"
             case .clockOffset: "docs/runbooks/wrong-clock.md"
             case .noBaseSnapshot: "docs/history.md#retention"
@@ -116,6 +118,13 @@ extension MemberReading {
                 .certificateExpires, if: days.value < Problem.Limit.certificateDays,
                 "has a \(days["kind"] == "authority" ? "CA" : "certificate") for its \(days["port"]) port that "
                     + (days.value > 0 ? "expires in \((days.value * 86_400).timeText)" : "has expired"))
+        }
+        if metrics["etclite_root_password_unused"] > 0 {
+            found.append(
+                Problem(
+                    .authenticationOff,
+                    "v3 authentication is off, although --initial-root-password-file is set; that flag acts only on a new "
+                        + "cluster. Run: etclitectl user add root && etclitectl auth enable"))
         }
         for offset in metrics.samples("etclite_clock_offset_seconds") where offset["member"] == GoFormat.hex(id) {
             report(

@@ -40,14 +40,21 @@ enum StatusCommand {
         let lastStart = ContinuousClock.now + round
         var health = await examine(client, authorization, round: round)
         // Otherwise a check that directly follows an installation would fail.
-        while health.awaitsListing || health.awaitsFirstUpload && !health.isNew,
+        while health.awaitsListing || health.awaitsCheck || health.awaitsFirstUpload && !health.isNew,
             ContinuousClock.now + retryDelay < lastStart
         {
             try await Task.sleep(for: retryDelay)
             health = await examine(client, authorization, round: round / 2)
         }
-        let history = try? await reading.value
-        if history == nil { health.unseen.append("the history; the error says why") }
+        let isCheck = invocation.flags.bool("check")
+        var history: HistorySummary?
+        var failure: (any Error)?
+        do { history = try await reading.value } catch let timeout as HistorySummary.Timeout {
+            // A member that serves may be busy recording a large write. That matters only if the history was asked for.
+            let isWanted: Bool = invocation.flags.bool("history") || isJSON && !isCheck
+            if isWanted || health.serving.isEmpty { failure = timeout.error }
+        } catch { failure = error }
+        if failure != nil { health.unseen.append("the history; the error says why") }
         for problem in history?.problems ?? [] { health.add(problem) }
         if isJSON {
             invocation.console.line((history?.json ?? [:]).adding(["health": health.json]).line)
@@ -59,11 +66,10 @@ enum StatusCommand {
             invocation.console.errorLine("Warning: " + SafeText.printable(warning))
         }
 
-        // Without --check, the exit status says whether the history could be read, as docs/stability.md promises.
-        let isCheck = invocation.flags.bool("check")
-        do { _ = try await reading.value } catch let failure as CommandError where isCheck {
+        if isCheck, let failure = failure as? CommandError {
             throw CommandError(lines: String(failure.text.dropLast()))
         }
+        if let failure { throw failure }
         if isCheck, health.verdict != .healthy {
             throw CommandError(v3: "the verdict is not Healthy; follow the advice above")
         }

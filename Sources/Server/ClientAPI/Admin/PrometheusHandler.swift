@@ -398,6 +398,10 @@ final class PrometheusHandler {
             "etcd_debugging_auth_revision", .gauge, context.authorizer.backend.v3AuthStore.revision,
             help: "Revision of the v3 users and roles.")
         page.writeMetric(
+            "etclite_root_password_unused", .gauge,
+            configuration.hasRootPassword && !context.authorizer.backend.v3AuthStore.isEnabled ? 1 : 0,
+            help: "Whether v3 authentication is off although --initial-root-password-file is set (1) or not (0).")
+        page.writeMetric(
             "etcd_debugging_lease_ttl_total", counters.leaseTTLs, help: "TTL of granted leases, in seconds.")
         page.writeMetric(
             "etcd_debugging_mvcc_watch_stream_total", .gauge, counters.watchStreams,
