@@ -216,7 +216,7 @@ let targets: [Target] = [
             "Replication", "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "StorageFiles",
             "RaftLog",
             "StateStore", "StateTransfer", "HistoryStore", "Repair", "Recovery", "Raft", "V2Store", "Members", "Codec",
-            "Primitives", "Auth", "History", logging,
+            "Primitives", "Auth", "History", "MVCC", algorithms, logging,
         ]
             + nio + ["CYAML", "CZlib", .product(name: "Crypto", package: "swift-crypto")]),
     // Tools and programs.

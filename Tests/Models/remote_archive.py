@@ -190,7 +190,7 @@ def copy_waits_for_a_writing_original_and_a_person_chooses_between_them(archive)
     copy.expect_serving()
     copy.write()
     copy.lose()
-    original.expect_outlook("other_timeline")
+    original.expect_outlook("disputed")
     original.write()
     original.expect_outlook("no_latest_timeline")
     original.lose_and_start()
@@ -204,6 +204,41 @@ def copy_waits_for_a_writing_original_and_a_person_chooses_between_them(archive)
     # The choice has lapsed.
     original.lose_and_start()
     original.expect_serving()
+
+
+def idle_cluster_disputes_the_copy_that_has_replaced_it(archive):
+    original = Cluster(archive).found()
+    original.write()
+    (timeline,) = archive.timelines()
+    copy = Cluster(archive, prefix="copy")
+    copy.start()
+    copy.founder.wait_until_serving()
+    copy.write()
+    copy.lose()
+    original.expect_outlook("disputed")
+    original.lose_and_start()
+    original.expect_waiting("is disputed")
+    follow_runbook(archive, "Several timelines", TIMELINE=timeline)
+    original.expect_serving()
+    original.write()
+    original.expect_outlook("none")
+
+
+def only_an_automatic_restore_ends_short_leases_and_ttls(archive):
+    cluster = Cluster(archive).found()
+    member = cluster.founder
+    for seconds in 60, 600:
+        member.v3("lease/grant", ID=seconds, TTL=seconds)
+        member.v3("kv/put", key=b64(f"lock{seconds}"), lease=seconds)
+        assert member.request("PUT", f"/v2/keys/lock{seconds}?value=v&ttl={seconds}")[0] == 201
+    cluster.wait_for_archive()
+    cluster.lose()
+    assert b64("lock60") in archive.restored_keys()
+    cluster.start()
+    member.wait_until_serving()
+    assert [lease["ID"] for lease in member.v3("lease/leases")["leases"]] == ["600"]
+    assert [pair["key"] for pair in member.v3("kv/range", key=b64("lock"), range_end=b64("locl"))["kvs"]] == [b64("lock600")]
+    assert [member.request("GET", f"/v2/keys/lock{seconds}")[0] for seconds in (60, 600)] == [404, 200]
 
 
 def timeline_that_a_person_rejected_does_not_win_when_it_grows(archive):
@@ -258,7 +293,7 @@ def old_copy_of_a_volume_uploads_nothing_and_says_why(archive):
     member.command.append("--archive-interval=1h")
     cluster.start()
     member.wait_until_serving()
-    cluster.expect_outlook("other_timeline")
+    cluster.expect_outlook("disputed")
     member.kill()
     member.command.pop()
     # With another date, a base snapshot of the wrong history is due at once.
@@ -268,7 +303,7 @@ def old_copy_of_a_volume_uploads_nothing_and_says_why(archive):
     assert until(lambda: set(Path(member.dir).rglob("base-*.db")) - bases, 90, 0.1)
     expect_log(member, "an old copy of the data directory")
     member.wait_until_serving()
-    cluster.expect_outlook("other_timeline")
+    cluster.expect_outlook("disputed")
     assert archive.contents() == before
     # A new timeline ends the conflict, and leaves the earlier one as it is.
     (earlier,) = archive.timelines()
@@ -281,6 +316,10 @@ def old_copy_of_a_volume_uploads_nothing_and_says_why(archive):
     assert before.items() <= archive.contents().items()
     assert set(archive.bases(earlier)) <= set(before)
     archive.tool("verify", "--timeline", earlier)
+    if cluster.returns:
+        member.command.pop()
+        cluster.lose_and_start()
+        cluster.expect_keys()
 
 
 def status_counts_the_writes_that_were_dropped_during_an_outage(archive):
@@ -335,11 +374,21 @@ def old_volumes_that_overtake_the_archive_do_not_spoil_it(archive):
     for member in cluster.members:
         expect_log(member, "a different history for the same indexes")
         member.wait_until_serving()
-        cluster.expect_outlook("other_timeline", member)
+        cluster.expect_outlook("disputed", member)
     text = status(cluster.founder)
-    assert not cluster.returns or "Automatic restore: no, it would restore another" in text, text
+    assert not cluster.returns or "Automatic restore: no, it would wait for you to choose" in text, text
+    cluster.lose()
+    (timeline,) = archive.timelines()
+    assert "is disputed" in archive.tool("restore", "--dry-run", status=1)
+    assert "is disputed" in archive.tool("status", status=1)
+    if cluster.returns:
+        cluster.start()
+        cluster.expect_waiting("is disputed")
+        archive.tool("choose", "--timeline", timeline)
+    else:
+        cluster.restore("--timeline", timeline)
+        cluster.start()
     cluster.keys = archived
-    cluster.lose_and_recover()
     cluster.expect_keys()
 
 
@@ -379,10 +428,10 @@ def old_volumes_that_cannot_compare_upload_nothing(archive):
     status(member)
     archive.repair()
     expect_log(member, "a different history for the same indexes")
-    cluster.expect_outlook("other_timeline")
+    cluster.expect_outlook("disputed")
     cluster.lose()
     assert archive.contents() == before
-    assert archive.restored_keys() == archived
+    assert archive.restored_keys("--timeline", *archive.timelines()) == archived
 
 
 @runs_with(Remote, Directory)
@@ -404,7 +453,7 @@ def live_clone_with_the_same_ids_is_reported_by_both(archive):
     for _ in range(5):
         clone.put()
     clone.wait_for_archive()
-    original.expect_outlook("other_timeline")
+    original.expect_outlook("disputed")
     # Fewer than the clone's, so that the segments get other names.
     for _ in range(3):
         original.put()
@@ -418,20 +467,20 @@ def live_clone_with_the_same_ids_is_reported_by_both(archive):
     expect_two_histories(original)
     original.lose()
     (timeline,) = archive.timelines()
-    # `status` only describes the archive, but must offer no state. A script asks `verify`.
-    text = archive.tool("status")
+    text = archive.tool("status", status=1)
     assert re.search(r"restore window: +none", text) and "belongs to another history" in text, text
     assert "belongs to another history" in archive.tool("verify", status=1)
     if original.returns:
         original.start()
-        original.expect_waiting("belongs to another history")
+        original.expect_waiting("is disputed")
         follow_runbook(archive, "Two histories", TIMELINE=timeline, INDEX=str(common), ASIDE="store:aside")
     else:
         assert "belongs to another history" in archive.tool("restore", "--dry-run", status=1)
         for path in archive.files():
             if last_index(path) > common:
                 path.unlink()
-        original.lose_and_recover()
+        original.restore("--timeline", timeline)
+        original.start()
     original.expect_serving()
 
 
@@ -448,7 +497,7 @@ def one_old_volume_and_a_torn_upload_stop_no_upload(archive):
     cluster.start()
     cluster.expect_keys()
     cluster.write()
-    assert "different history" not in member.log()
+    assert "different history" not in member.log() and not list(archive.root.rglob("disputed.*"))
     # The member has uploaded some entries twice, which blocks no restore.
     cluster.expect_outlook("none")
     assert archive.restored_keys() == cluster.keys
@@ -538,6 +587,8 @@ def forced_cluster_delivers_its_earlier_timeline_first_and_needs_no_mark(archive
     fail("")
     cluster.founder.command[-1] = "--force-new-cluster"
     cluster.start()
+    # Also without a write.
+    assert until(lambda: len(archive.timelines()) == 2, 90, 0.1), cluster.founder.log()[-3000:]
     cluster.expect_serving()
     cluster.write()
     cluster.founder.command.pop()
@@ -709,12 +760,14 @@ def restored_and_forced_clusters_replace_their_past_when_a_joiner_uploads_first(
         cluster.keys |= cluster.put()
         cluster.wait_for_archive(joiner)
         assert len(archive.timelines()) == count
-        cluster.expect_outlook("none", joiner)
-        if isinstance(archive, Remote):
-            assert archive.restored_keys() == cluster.keys
+        # Only the founder knows where the earlier timeline ends.
+        assert not list(archive.root.glob("disputed.*"))
         archive.repair()
         cluster.wait_for_archive()
-        cluster.expect_outlook("none")
+        for member in cluster.members:
+            cluster.expect_outlook("none", member)
+        if isinstance(archive, Remote):
+            assert archive.restored_keys() == cluster.keys
         founder.kill()
         cluster.lose([joiner])
 
@@ -810,11 +863,17 @@ def file_that_is_uploaded_again_replaces_only_a_torn_one(archive):
     for path in intact:
         os.utime(path, (0, 0))
     forget_progress(cluster.founder)
+    if isinstance(archive, Remote):
+        archive.make_unreadable([Path(path.name.removesuffix(".bin")) for path in intact])
     cluster.start()
+    if isinstance(archive, Remote):
+        expect_log(cluster.founder, "cannot fetch")
+        archive.repair()
     cluster.expect_keys()
     cluster.write()
     cluster.expect_outlook("none")
     cluster.lose()
+    assert all(path.stat().st_mode & 0o077 == 0 for path in [archive.root, *archive.files()])
     assert all(path.stat().st_mtime == 0 for path in intact)
     assert archive.restored_keys() == cluster.keys
 
@@ -847,7 +906,7 @@ def file_with_the_same_name_and_another_history_is_never_replaced(archive):
     for _ in range(2):
         assert until(lambda: "a different history" in member.log_since_start() or theirs.read_bytes() != data, 90, 0.1)
         assert theirs.read_bytes() == data
-        cluster.expect_outlook("other_timeline")
+        cluster.expect_outlook("disputed")
         status(member)
         member.kill()
         cluster.start()
@@ -958,6 +1017,8 @@ SCENARIOS = (
     copy_waits_for_a_writing_original_and_a_person_chooses_between_them,
     founding_that_is_given_up_leaves_no_copy_of_the_store,
     short_gap_is_accepted,
+    idle_cluster_disputes_the_copy_that_has_replaced_it,
+    only_an_automatic_restore_ends_short_leases_and_ttls,
     timeline_that_a_person_rejected_does_not_win_when_it_grows,
     cluster_that_was_only_cut_off_is_not_passed_over,
     old_copy_of_a_volume_uploads_nothing_and_says_why,

@@ -6,9 +6,10 @@ Arguments select the scenarios whose names contain them.
 import pathlib
 import shutil
 import signal
+import subprocess
 import sys
 
-from harness import NETWORK, SCRATCH, Client, Member, Rejected, b64, ports, start_cluster, until, utl
+from harness import CTL, NETWORK, SCRATCH, Client, Member, Rejected, b64, ports, start_cluster, until, utl
 
 FILE = pathlib.Path(SCRATCH, "password")
 FLAG = f"--initial-root-password-file={FILE}"
@@ -147,6 +148,9 @@ def flag_that_cannot_act_is_reported():
     for member in existing, founder, second:
         member.start()
     assert until(lambda: "authentication is OFF" in existing.log(), 120, 0.1)
+    existing.wait_until_serving()
+    status = subprocess.run([CTL, "--endpoints", existing.url, "status", "--check"], capture_output=True, text=True)
+    assert status.returncode == 1 and "Problem: v3 authentication is off" in status.stdout, status
     assert until(lambda: "mixed1 has --initial-root-password-file" in founder.log(), 120, 0.1)
 
 

@@ -82,6 +82,16 @@ struct OperationTests {
         #expect(eventually { socket.messages().contains("READY=1") })
     }
 
+    @Test func memberThatHasExecutedItselfAgainPingsWithoutAQuorum() throws {
+        let testDir = try TestDirectory()
+        let socket = try NotifySocket(testDir("notify"))
+        let cluster = try LocalCluster(["a", "b"], in: testDir)
+        let a = cluster.members[0]
+        a.environment = ["NOTIFY_SOCKET": socket.path, "WATCHDOG_USEC": "100000", "ETCLITE_PROCESS_NAME": "etclite"]
+        try a.spawn()
+        #expect(eventually { socket.messages().contains("WATCHDOG=1") })
+    }
+
     private struct LogLine: Decodable {
         let level, ts, logger, msg: String
     }

@@ -6,21 +6,6 @@ import StorageFiles
 
 /// `--initial-restore`: gives the member that bootstraps a cluster the data of a backup, an etcd snapshot or an archive.
 enum InitialRestore {
-    /// The lowest revision of a cluster that is restored at this time: 50,000 for each second since the start of 2026.
-    ///
-    /// The flag stays set, so earlier clusters may have started from the same source, and their clients may still run.
-    /// No archive need tell their revisions, but hardly any cluster keeps up this rate. A faster clock would soon need
-    /// 15 digits, and Lua, in which APISIX is written, keeps only 14.
-    ///
-    /// - Parameter time: Nanoseconds since 1970 UTC.
-    /// - Returns: Nil for a clock that must be wrong. Revisions never go down, so they could not recover from it.
-    static func clockRevision(at time: Int64) -> UInt64? {
-        let startOf2026 = 1_767_225_600 * HistorySettings.second
-        guard time >= startOf2026 else { return nil }
-        let revision = UInt64((time - startOf2026) / (HistorySettings.second / 50_000))
-        return revision <= 90_000_000_000_000 ? revision : nil
-    }
-
     /// Replaces the open directory, which holds no member, and opens it again. After a crash it is still empty, or
     /// complete.
     static func run(_ configuration: ServerConfiguration, in directory: DataDirectory) throws(StorageError) {
@@ -93,7 +78,7 @@ enum InitialRestore {
         var member = Restore(
             name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
             token: Restore.randomToken(), indexBump: TimelineEnds.bumpStep)
-        let fromClock = clockRevision(at: WallClock.systemTime)
+        let fromClock = RevisionClock.revision(at: WallClock.systemTime)
         if fromClock == nil {
             Logger(label: "auto-join").warning(
                 """
@@ -103,6 +88,7 @@ enum InitialRestore {
         }
         member.minRevision = max(minRevision, fromClock ?? 0)
         member.marksCompacted = true
+        member.mayDropAuth = !configuration.rootPasswordFile.isEmpty
         member.isMembershipExplicit = true
         return member
     }

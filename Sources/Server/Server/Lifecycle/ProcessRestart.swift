@@ -28,6 +28,8 @@ final class ProcessRestart: Sendable {
         if let name = environment[nameVariable] { WorkerThread.nameCurrentThread(name) }
     }
 
+    static func hasRestarted(_ environment: [String: String]) -> Bool { environment[nameVariable] != nil }
+
     /// A restart would lose the signal that has asked for the shutdown.
     func beginShutdown() { isStopping.store(true, ordering: .relaxed) }
 

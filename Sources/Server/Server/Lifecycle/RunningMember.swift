@@ -53,8 +53,10 @@ final class RunningMember: @unchecked Sendable {
         let rootPassword = try RootPassword.read(configuration, for: directory, cost: context.api.bcryptCost)
         let stage = try resolveStage()
         CacheScale.fit(budgetBytes: configuration.memory.budgetBytes)
+        let shortLivedKeys: ShortLivedKeys? = try files.isNew ? nil : ShortLivedKeys(configuration, in: directory)
         let service = try files.isNew ? open(files) : openHealing(files)
         try rootPassword?.enforce(on: service, using: context.peerClient)
+        try shortLivedKeys?.end(on: service, using: context.peerClient)
         try servePeers(service, stage: stage, importVote: files.importVote)
         do { try EtcdMarker.create(in: directory.member) } catch {
             Logger(label: "embed").warning("\(error); the next start tries again")

@@ -42,6 +42,8 @@ final class ServerContext: @unchecked Sendable {
         scrubber = Scrubber(directory, interval: configuration.scrubIntervalNanoseconds) {
             Logger(label: "storage").error("\($0)")
         }
+        // systemd's watchdog stays armed when a member that was ready executes itself again.
+        if ProcessRestart.hasRestarted(environment) { Watchdog.start(environment, on: loop) }
     }
 
     /// Reads the keys of tokens, and the certificates.
@@ -69,6 +71,8 @@ final class ServerContext: @unchecked Sendable {
         if let certificates { api.certificates = certificates.metrics }
         api.loopTurns = loopTurns
         api.scrubber = scrubber
+        api.hasRootPassword = !configuration.rootPasswordFile.isEmpty
+        api.v3.maxResultBytes = configuration.memory.writeBytes
         api.setLogLevel = { LogThreshold.set(named: $0) }
         if configuration.sendsEtcdSnapshots {
             api.v3.snapshotFormat = EtcdSnapshotFormat(directory: directory.transfer)
@@ -87,6 +91,6 @@ final class ServerContext: @unchecked Sendable {
         notifySystemd("READY=1")
         // Start the watchdog only now: systemd does not expect pings earlier, and if it reads slowly they could crowd
         // out READY=1.
-        Watchdog.start(environment, on: loop)
+        if !ProcessRestart.hasRestarted(environment) { Watchdog.start(environment, on: loop) }
     }
 }

@@ -1,10 +1,10 @@
 import Testing
 
-@testable import Server
+@testable import Recovery
 
-@Suite struct InitialRestoreTests {
+@Suite struct RevisionClockTests {
     private func revision(secondsAfter2026 seconds: Int64) -> UInt64? {
-        InitialRestore.clockRevision(at: (1_767_225_600 + seconds) * 1_000_000_000)
+        RevisionClock.revision(at: (1_767_225_600 + seconds) * 1_000_000_000)
     }
 
     @Test func clockCountsFiftyThousandRevisionsASecond() {
@@ -15,6 +15,6 @@ import Testing
 
     @Test func clockThatMustBeWrongIsIgnored() {
         #expect(revision(secondsAfter2026: -1) == nil && revision(secondsAfter2026: 1_800_000_001) == nil)
-        #expect(InitialRestore.clockRevision(at: .min) == nil && InitialRestore.clockRevision(at: .max) == nil)
+        #expect(RevisionClock.revision(at: .min) == nil && RevisionClock.revision(at: .max) == nil)
     }
 }
