@@ -201,6 +201,12 @@ struct ConfigFileTests {
         #expect(LaunchResult(["--listen-client-urls=http://127.0.0.1:1"]).code == 1)
     }
 
+    @Test(arguments: ["archive-dir", "archive-command", "initial-restore", "initial-root-password-file"])
+    func archiveOrRootPasswordIsNotDroppedWithAWarning(name: String) {
+        #expect(outcome("name: a", ["--\(name)=/x"]).stderr.contains("would be ignored"))
+        #expect(outcome("\(name.replacing("-", with: "_")): /x").stderr.contains("Check its spelling"))
+    }
+
     @Test func onlyEtcdsDurationsAreNumbersOfNanoseconds() {
         #expect(outcome("scrub-interval: 3600").stderr.contains("such as 90m or 7d"))
         #expect(outcome("scrub-interval: 0").configuration.scrubIntervalNanoseconds == 0)

@@ -8,6 +8,12 @@ struct ConfigFile {
     /// The maximum file size in bytes. Real files have a few kilobytes.
     static let maxBytes = 1 << 20
 
+    /// The options without which a member would be open, or its data unprotected. None of them may be dropped with a
+    /// mere warning.
+    static let protections: Set<String> = TLSOptions.securityOptions.union([
+        "initial-root-password-file", "initial-restore", "archive-dir", "archive-remote", "archive-command",
+    ])
+
     /// The keys of each block, with the option that each one sets.
     static let blocks: [String: [String: String]] = [
         "client-transport-security": securityKeys(prefix: "", allowed: "client-cert-allowed-"),
@@ -65,14 +71,14 @@ struct ConfigFile {
 
     /// Warns about a value that does not count.
     ///
-    /// - Throws: If it requests a security setting that is then missing from `settings`.
+    /// - Throws: If it requests a protection that is then missing from `settings`.
     private mutating func skip(_ pair: YAMLNode.Pair, because reason: String) throws(StartupError) {
         var requested = ConfigFile()
         do { try requested.merge([pair]) } catch {
             if looksLikeSecuritySetting(pair.name) { throw error }
         }
         for option in requested.settings.nonDefaultOptions
-        where TLSOptions.securityOptions.contains(option.name)
+        where Self.protections.contains(option.name)
             && !option.differsFromDefault(value: settings.text(option.name))
         {
             throw .verification(
@@ -155,7 +161,7 @@ struct ConfigFile {
     /// with a warning.
     private func looksLikeSecuritySetting(_ key: String) -> Bool {
         let name = key.replacing("_", with: "-")
-        return TLSOptions.securityOptions.contains(name)
+        return Self.protections.contains(name)
             || ["transport-sec", "security", "cert-auth", "allowed-", "crl"].contains { name.contains($0) }
     }
 

@@ -90,12 +90,6 @@ private struct LaunchAttempt {
         notices += configuration.summaryLines
         if !survey.holdsMember, !configuration.isProxy {
             try configuration.verifyBootstrapFlags(hostEnvironment: hostEnvironment)
-            if settings.boolean("import-etcd"), configuration.initialClusterState == .new {
-                let text =
-                    "--import-etcd found nothing to import in \(configuration.dataDirectory), so this member starts EMPTY; if "
-                    + "etcd had data, stop it now, and start it with etcd's --data-dir"
-                notices.log(.warning, text, label: "import")
-            }
         }
         return .run(configuration, notices: notices)
     }
@@ -103,7 +97,7 @@ private struct LaunchAttempt {
     /// Reads the configuration file, which is then the only source of settings, as in etcd. Packages export permissive
     /// defaults as variables (`ETCD_CLIENT_CERT_AUTH=false`, clear-text URLs) and rely on the file to replace them.
     ///
-    /// - Throws: Also when an ignored flag or variable requests a security setting that the file does not set.
+    /// - Throws: Also when an ignored flag or variable requests a protection that the file does not set.
     private mutating func readConfigFile(
         _ path: String, ignoring flags: Settings, _ variables: EnvironmentVariables
     ) throws(StartupError) -> Settings {
@@ -131,7 +125,7 @@ private struct LaunchAttempt {
                     settings.set(option.name, to: "true", from: .flag)
                     continue
                 }
-                if TLSOptions.securityOptions.contains(option.name), option.differsFromDefault(value: value),
+                if ConfigFile.protections.contains(option.name), option.differsFromDefault(value: value),
                     !option.differsFromDefault(value: settings.text(option.name))
                 {
                     throw .verification(

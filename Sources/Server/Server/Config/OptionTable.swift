@@ -71,7 +71,7 @@ enum OptionTable {
             "v2-max-events", .unsigned(.uint), "1000", "Number of past v2 events to retain for watches with waitIndex."),
         Option(
             "import-etcd", .boolean, "false",
-            "Convert a data directory of etcd, keep the original in it, and join the members that do the same. Has no effect on any other directory."
+            "Convert a data directory of etcd, keep the original in it, and join the members that do the same. With it, an empty member may join or restore, but bootstraps no empty cluster."
         ),
         Option(
             "import-etcd-dry-run", .boolean, "false",
