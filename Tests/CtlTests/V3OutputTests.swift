@@ -29,6 +29,18 @@ struct V3OutputTests {
     }
 
     @Test
+    func jsonOfOurOwnClientAlsoHasTheOldNames() async throws {
+        let outcome = try await GRPCStubServer.run { _, _ in
+            .messages(#"{"responses":[{"response_range":{}}]}"#)
+        } _: { server in
+            await etcdctl(
+                ["--endpoints", server.url, "txn", "-w", "json"], flags: ["--command-timeout", "60s"], input: "\n\n\n",
+                environment: ["ETCDCTL_API": "3"], program: "etclitectl")
+        }
+        #expect(outcome.out == #"{"responses":[{"Response":{"response_range":{},"ResponseRange":{}}}]}\#n"#)
+    }
+
+    @Test
     func jsonStatusHasTheFieldsOfEtcd36() async throws {
         let response = #"{"dbSize":"1","storageVersion":"3.6.0","dbSizeQuota":"2","downgradeInfo":{}}"#
         let outcome = try await run(["endpoint", "status", "-w", "json"], response: response)

@@ -3,6 +3,7 @@ import GoCompat
 import OperatorText
 import ProcessSupport
 import Recovery
+import StorageFiles
 import Synchronization
 
 /// The standard streams of a command. Tests substitute closures that collect the output.
@@ -101,6 +102,7 @@ package struct Console: Sendable {
         write(
             "Error: cannot write to standard output: \(String(cString: strerror(code)).lowercased())\n",
             to: STDERR_FILENO)
+        ScratchPaths.removeAll()
         _exit(1)
     }
 
@@ -112,6 +114,7 @@ package struct Console: Sendable {
         let code = ProgressPrinter.write(bytes, to: descriptor)
         if code == EPIPE {
             // SwiftNIO ignores SIGPIPE for the whole process, but a watch piped into `head` must still exit.
+            ScratchPaths.removeAll()
             signal(SIGPIPE, SIG_DFL)
             raise(SIGPIPE)
         }

@@ -17,7 +17,10 @@ extension V3 {
                 if invocation.flags.bool("interactive") { invocation.console.line(prompt) }
                 var items: [Item] = []
                 while true {
-                    guard let line = try invocation.console.readCompleteLine() else { throw inputError("EOF") }
+                    guard let line = try invocation.console.readCompleteLine() else {
+                        let reason = ": each of the three sections must end with an empty line; nothing was sent"
+                        throw inputError("EOF" + (invocation.context.program.isOfEtcd ? "" : reason))
+                    }
                     totalBytes += line.count
                     guard totalBytes <= InputReader.maxBytes else { throw InputReader.tooLarge("the transaction") }
                     let text = InputLine.trimmed(line)
