@@ -134,9 +134,10 @@ struct ClusterHealthTests {
         #expect(health("etclite_history_limited_by_size 1").verdict == .healthy)
     }
 
-    @Test(arguments: ["no_latest_timeline", "other_timeline"])
+    @Test(arguments: ["no_latest_timeline", "other_timeline", "disputed"])
     func rivalTimelineIsAProblemWithoutAnAutomaticReturn(reason: String) {
-        let page = archive() + "etclite_archive_restore_blocked{destination=\"remote\",reason=\"\(reason)\"} 1"
+        let page =
+            archive(isListed: false) + "etclite_archive_restore_blocked{destination=\"remote\",reason=\"\(reason)\"} 1"
         #expect(health(page).problems.map(\.alert) == [.archiveConflict])
     }
 
@@ -160,7 +161,7 @@ struct ClusterHealthTests {
     }
 
     @Test func returnIsPromisedOnlyAfterAListingWithoutAnObstacle() {
-        let enabled = archive() + "etclite_archive_return_enabled 1\netclite_archive_return_checked 1\n"
+        let enabled = archive(isListed: false) + "etclite_archive_return_enabled 1\netclite_archive_return_checked 1\n"
         let clear = enabled + "etclite_archive_return_blocked{reason=\"none\"} 0"
         #expect(health(enabled).verdict == .unknown)
         #expect(health(clear).verdict == .healthy && health(clear).text.contains("restore: yes"))

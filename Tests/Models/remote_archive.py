@@ -424,7 +424,9 @@ def old_volumes_that_cannot_compare_upload_nothing(archive):
     member.wait_until_serving()
     assert until(lambda: cluster.metric("failures_total") > 1 or set(archive.files()) != set(before), 90, 0.2)
     assert set(archive.files()) == set(before)
-    cluster.expect_outlook("unreachable")
+    # Nothing holds the listing of a directory, which may thus have shown that the archive was ahead.
+    expected = [{"unreachable"}] + [{"disputed"}] * isinstance(archive, Directory)
+    assert until(lambda: cluster.outlooks(member) in expected, 90, 0.3), member.log()[-3000:]
     status(member)
     archive.repair()
     expect_log(member, "a different history for the same indexes")
@@ -692,7 +694,8 @@ def full_store_returns_on_a_volume_of_the_same_size(archive):
 
 
 def expect_conflict(cluster):
-    for member in cluster.members:
+    # In a directory, only the member that has bootstrapped knows that the timeline began empty.
+    for member in cluster.members if isinstance(cluster.archive, Remote) else [cluster.founder]:
         cluster.expect_outlook("no_latest_timeline", member)
     assert "timeline" in status(cluster.founder).split("Problem:", 1)[1]
 

@@ -108,7 +108,7 @@ struct ErasureTests {
         try require(server.port, "--user root:a forget --before now")
         #expect(try ctl(server.port, "--user root:a get /secret/0 --rev \(revision - 1)").text.contains("compacted"))
         try require(server.port, "--user root:a auth disable")
-        #expect(try server.client().watch("/v2", "waitIndex=1").text.contains(#""errorCode":401"#))
+        #expect(try server.client().get("/v2", "wait=true&waitIndex=1").text.contains(#""errorCode":401"#))
         #expect(try server.client().get("/v2").text.contains("kept"))
         try server.stop()
         #expect(try Run(Program.offlineTool, ["check", server.directory]).succeeded)

@@ -81,9 +81,10 @@ struct StatusCommand: ParsableCommand {
     private func show(_ archive: Archive) throws {
         let timelines = HistorySummary.timelines(of: archive, progress: common.progressReporter())
         show(timelines, of: archive)
-        if let obstacle = HistorySummary.obstacle(in: timelines) {
-            throw StorageError.failed("\(obstacle); see docs/runbooks/failing-archive.md")
-        }
+        let obstacle: String? = HistorySummary.obstacle(in: timelines)
+        let choice: String? = archive.source.records?.obstacle(in: archive.path)
+        if let note = choice ?? obstacle.map({ $0 + "; see docs/runbooks/failing-archive.md" }) { Output.note(note) }
+        if obstacle != nil { throw ExitCode(1) }
     }
 
     private func show(_ timelines: [HistorySummary], of archive: Archive) {
@@ -96,7 +97,6 @@ struct StatusCommand: ParsableCommand {
             Output.print("")
             Output.print(table: [("timeline", name)] + summary.rows(restorable: "restore window"))
         }
-        if let obstacle = archive.source.records?.obstacle(in: archive.path) { Output.note(obstacle) }
     }
 
     private func rows(_ status: DirectoryStatus) -> [(String, String)] {

@@ -22,7 +22,10 @@ extension ArchiveSimulation {
         note("\(cluster.members.map(\.volume)) at index \(cluster.log.count): \(summary)")
         let hidesData = scenario == .emptyStart && safety.hasTimelines(besides: cluster.timeline)
         guard reports.allSatisfy({ $0.isRestorable && $0.outlook == .clear && $0.lag == 0 }) else {
-            guard hidesData || safety.hasFiles(foreignTo: cluster) else {
+            // A clone that is shut out disputes the timeline, and nothing tells which of the two is the original.
+            let isDisputedByClone: Bool =
+                reports.allSatisfy { $0.isRestorable && $0.outlook == .disputed } && clusters.count > 1
+            guard hidesData || isDisputedByClone || safety.hasFiles(foreignTo: cluster) else {
                 throw Violation("restorable archive", "there is no conflict, but the members report \(summary)")
             }
             let problems = Set(reports.compactMap(\.outlook)).subtracting([.clear])
