@@ -23,7 +23,7 @@ struct OfflineCommitTests {
         #expect(get.text.hasSuffix("\ncommitted\n") && get.text.contains("not known to be committed"), "\(get.text)")
         let backup = try Run(
             Program.client, ["backup", "--data-dir", leader.directory, "--backup-dir", testDir("backup")])
-        #expect(backup.succeeded && backup.text.contains("not known to be committed"), "\(backup.text)")
+        #expect(backup.termination == .exit(1) && backup.text.contains("not known to be committed"), "\(backup.text)")
         #expect(try Program.etcliteutl("get", testDir("backup"), "/k").text == "committed\n")
 
         leader.flags.append("--force-new-cluster")

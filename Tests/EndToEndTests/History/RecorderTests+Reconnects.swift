@@ -52,7 +52,8 @@ extension RecorderTests {
         if interruption == "kill" { recorder?.kill() }
         let text = try tool("get", directory, "--v3", "new")
         #expect(text.contains("UNCONFIRMED") && text.contains("are unconfirmed"), "\(text)")
-        #expect(try tool("backup", directory, testDir("backup.db")).contains("omitted"))
+        let backup = try Program.etcliteutl("backup", directory, testDir("backup.db"))
+        #expect(backup.text.contains("omitted") && backup.succeeded == (interruption != "kill"), "\(backup.text)")
         #expect(try recordedKeys(in: testDir("backup.db")) == etcdKeys(at: 2))
         let change = try unconfirmedChange()
         switch interruption {

@@ -91,7 +91,7 @@ struct RevertSafetyTests {
         }
         try #require(try eventually { try store.nodes().isEmpty })
         for arguments in [["/", "--until", until], ["/session/sub/k"]] {
-            #expect(try store.revert(arguments + ["--v2", "--to", to, "--yes"]).succeeded)
+            #expect(try store.revert(arguments + ["--v2", "--to", to, "--yes", "--force"]).succeeded)
             #expect(
                 try hasExpired ? store.nodes().isEmpty : store.v2.get("/session/sub/k").decodeBody().node?.ttl != nil)
         }

@@ -1,4 +1,5 @@
 import Foundation
+import SQLite
 import Testing
 
 @Suite("Backups and ordinary accidents", .blocking)
@@ -50,12 +51,17 @@ struct BackupAccidentTests {
         #expect(try keyCount(in: testDir("new")) == "5\n")
     }
 
-    /// The bytes of a download are what etcd's `etcdctl` saves, and what 1.1 did.
+    /// etcd's `etcdctl` saves such a backup from a member of 1.3.
     @Test func salvageRecoversUnsealedBackupThatShellHasWrittenTo() throws {
         try Program.skipUnlessInstalled("sqlite3")
         let server = try startWithKeys()
-        let bytes = try server.client().request("GET", "/etclite/backup").body
+        var bytes = try server.client().request("GET", "/etclite/backup").body
         server.kill()
+        // The write version in the header is the seal.
+        bytes[18] = 1
+        bytes.withUnsafeMutableBytes {
+            PageChecksum.set(UnsafeMutableRawBufferPointer(rebasing: $0[..<4096]), number: 1)
+        }
         let accidents: [(sql: String, problem: String?)] = [
             ("ANALYZE", nil), ("VACUUM", nil), ("PRAGMA journal_mode=WAL", nil),
             ("UPDATE newest SET version = 7; VACUUM", "do not match the state hash"),
@@ -137,7 +143,7 @@ struct BackupAccidentTests {
                 let flags = [
                     "--data-dir", testDir("\(command[0])\(number)"), "--name", "a", "--initial-advertise-peer-urls",
                     url,
-                    "--initial-cluster", "a=http://127.0.0.1:2380,b=http://127.0.0.2:2380",
+                    "--initial-cluster", "a=http://127.0.0.1:2380,b=http://127.0.0.2:2380", "--bump-revision", "5",
                 ]
                 let run = try Run(Program.offlineTool, command + [testDir("backup.db")] + flags)
                 clusters.insert(

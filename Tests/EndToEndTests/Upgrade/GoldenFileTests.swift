@@ -15,7 +15,8 @@ struct GoldenFileTests {
         let files = try GoldenFiles(of: release)
         var table = Golden.Table()
         for command in try GoldenFiles.commands(in: "read-commands.txt") {
-            let run = try files.run(command)
+            // The samples show the revisions of the backup itself.
+            let run = try files.run(command.replacing("restore backup.db", with: "restore backup.db --bump-revision 0"))
             table[command] = ["\(run.termination) \(run.text.debugDescription)"]
         }
         #expect(try Golden.brokenFacts("contents", table, in: [release]) == [])
