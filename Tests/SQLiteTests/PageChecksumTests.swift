@@ -51,8 +51,11 @@ struct PageChecksumTests {
             try writer.execute("INSERT INTO t VALUES (randomblob(900))")
             try writer.checkpoint(.truncate)
         }
+        try writer.copy(to: directory.file("copy.db"))
         writer.close()
-        #expect(try Connection(small, as: .reader).text("PRAGMA integrity_check") == "ok")
+        for file in [small, directory.file("copy.db")] {
+            #expect(try Connection(file, as: .reader).text("PRAGMA integrity_check") == "ok")
+        }
     }
 
     @Test("An intact file is read")

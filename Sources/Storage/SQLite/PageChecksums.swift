@@ -21,6 +21,8 @@ extension Connection {
     package func copy(to path: String) throws(StorageError) {
         // Opens the source's WAL index, which is all that the copy may write on the source's disk.
         _ = try pageCount()
+        // The copy gets the page size that this connection has last asked for, but its checksums are for the source's.
+        try execute("PRAGMA page_size=\(try pageBytes())")
         let parameter = hasPageChecksums ? "?\(ETCLITE_CHECKSUMMED_PAGE_SIZE)=\(try pageBytes())" : ""
         let uri = "file:" + Connection.escape(path) + parameter
         // SQLite does not say which file an error is about.
