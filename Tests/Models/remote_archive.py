@@ -224,6 +224,23 @@ def idle_cluster_disputes_the_copy_that_has_replaced_it(archive):
     original.expect_outlook("none")
 
 
+@runs_with(Directory)
+def restore_to_a_time_asks_if_a_copy_has_run_beside_the_cluster(archive):
+    original = Cluster(archive).found()
+    original.write()
+    original.expect_outlook("none")
+    copy = Cluster(archive, prefix="copy")
+    copy.restore()
+    copy.start()
+    copy.founder.wait_until_serving()
+    copy.write()
+    between = moment(time.time())
+    copy.write()
+    copy.lose()
+    expect_log(original.founder, "has left the record")
+    assert "has 2 timelines" in archive.tool("restore", "--dry-run", "--to", between, status=1)
+
+
 def only_an_automatic_restore_ends_short_leases_and_ttls(archive):
     cluster = Cluster(archive).found()
     member = cluster.founder
@@ -1020,6 +1037,7 @@ SCENARIOS = (
     copy_waits_for_a_writing_original_and_a_person_chooses_between_them,
     founding_that_is_given_up_leaves_no_copy_of_the_store,
     short_gap_is_accepted,
+    restore_to_a_time_asks_if_a_copy_has_run_beside_the_cluster,
     idle_cluster_disputes_the_copy_that_has_replaced_it,
     only_an_automatic_restore_ends_short_leases_and_ttls,
     timeline_that_a_person_rejected_does_not_win_when_it_grows,

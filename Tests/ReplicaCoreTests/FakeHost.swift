@@ -139,7 +139,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func archive(upTo index: Index) {}
     var catchUpRequest: Int? { nil }
     func answerCatchUp(_ request: Int, at index: Index) {}
-    func handleLostLeader() {}
+    func setHasLeader(_ hasLeader: Bool) {}
     func suspendArchiving(_ isSuspended: Bool) {}
     func recordDivergence() {}
     func refresh(createsBallast: Bool) {}

@@ -23,6 +23,8 @@ extension Archive {
         let spans: [Span] = directories.compactMap { try? span(of: $0, at: time) }
         let begun: [Span] = spans.filter { !$0.isLater }.sorted { $0.end.time < $1.end.time }
         guard spans.count == directories.count, let chosen = begun.last else { return nil }
+        // An empty start continues no other timeline, and may have been an accident.
+        guard chosen.start.index > 0 || begun.count == 1 else { return nil }
         // A timeline that began after the chosen one may have replaced it, and have been idle since.
         let isOnlyOne: Bool = begun.dropLast().allSatisfy { $0.end.time < time && $0.start.time <= chosen.start.time }
         guard isOnlyOne, spans.allSatisfy({ !$0.isLater || hasKnownStart($0, among: spans) }) else { return nil }

@@ -97,6 +97,12 @@ private final class SteppedMember {
         return state.forgetting
     }
 
+    /// - Parameter index: Nil cuts the member off.
+    func setLeader(at index: UInt64?) {
+        clusterIndex = index
+        archiver.setHasLeader(index != nil, at: MonotonicTime(now))
+    }
+
     func run(seconds: Int) { for _ in 0..<seconds { step() } }
 
     /// Runs steps while the reports of `peer` arrive.
@@ -222,13 +228,32 @@ struct ArchiverStepTests {
         #expect(stepped.delivered == [])
     }
 
+    @Test func commandGetsWhatAMemberHadWhenItWasCutOffButNothingThatWasForgottenMeanwhile() throws {
+        let stepped = try SteppedMember(command: "ship")
+        try stepped.write(upTo: 10)
+        stepped.archiver.handlePause()
+        stepped.setLeader(at: nil)
+        try stepped.member.flush(upTo: 15)
+        stepped.member.writer.endSegment()
+        stepped.run(seconds: 10)
+        #expect(stepped.segmentEnds == [10, 15])
+        stepped.setLeader(at: 30)
+        try stepped.member.flush(upTo: 20)
+        stepped.member.writer.endSegment()
+        stepped.run(seconds: 5)
+        try stepped.member.flush(upTo: 30)
+        stepped.archiver.forget(stepped.applyForgetting()) { _ in }
+        stepped.run(seconds: 10)
+        #expect(stepped.segmentEnds == [10, 15])
+    }
+
     @Test func commandGetsNothingOfAForgetDuringAPause() throws {
         let stepped = try SteppedMember(command: "ship")
         try stepped.write(upTo: 10)
         try stepped.member.flush(upTo: 20)
         stepped.member.writer.endSegment()
         stepped.clusterIndex = 30
-        stepped.archiver.handleAbsence(.paused)
+        stepped.archiver.handlePause()
         stepped.run(seconds: 5)
         try stepped.member.flush(upTo: 30)
         var isDone = false

@@ -16,7 +16,7 @@ final class ArchiverFeed: ReplicaComponent {
     func tick() {
         files.archive(upTo: raft.applied.index)
         let hasLeader: Bool = raft.leaderTracker.current != .none
-        if hadLeader, !hasLeader { files.handleLostLeader() }
+        if hasLeader != hadLeader { files.setHasLeader(hasLeader) }
         hadLeader = hasLeader
         guard hasLeader, !isCatchingUp, let request = files.catchUpRequest else { return }
         isCatchingUp = true

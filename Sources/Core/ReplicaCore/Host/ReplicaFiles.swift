@@ -46,8 +46,8 @@ package protocol ReplicaFiles: AnyObject {
     /// The number of the archiver's request that this member apply all that is committed by now; nil if none waits.
     var catchUpRequest: Int? { get }
     func answerCatchUp(_ request: Int, at index: Index)
-    /// Tells the archiver that the cluster may go on without this member.
-    func handleLostLeader()
+    /// Tells the archiver of each change. Without a leader, the cluster may go on without this member.
+    func setHasLeader(_ hasLeader: Bool)
     /// Stops or resumes making base snapshots and feeding the archive.
     func suspendArchiving(_ isSuspended: Bool)
     /// The files that this member has archived, for its peers.

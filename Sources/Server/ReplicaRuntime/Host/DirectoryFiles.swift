@@ -156,7 +156,7 @@ final class DirectoryFiles: ReplicaFiles {
     func answerCatchUp(_ request: Int, at index: Index) {
         archiveWorker?.mailbox.answer(request, caughtUpAt: index.value)
     }
-    func handleLostLeader() { archiveWorker?.handleLostLeader() }
+    func setHasLeader(_ hasLeader: Bool) { archiveWorker?.setHasLeader(hasLeader) }
     func suspendArchiving(_ isSuspended: Bool) { archiveWorker?.setSuspended(isSuspended) }
 
     /// Reports the errors of a source's reads, and calls `onLastRead` on the loop. Closing it may delete a file, so

@@ -22,7 +22,7 @@ package final class ArchiveWorker: @unchecked Sendable {
         /// Frees this much disk space if the history has it, then wakes the inbox.
         case makeRoom(Int, done: Inbox<Void>)
         case forget(Forgetting, done: @Sendable (StorageError?) -> Void)
-        case lostLeader
+        case hasLeader(Bool)
         case stop
     }
 
@@ -152,7 +152,7 @@ package final class ArchiveWorker: @unchecked Sendable {
             step(items)
             let idleSince: MonotonicTime = WallClock.monotonic
             items = shared.inbox.takeAll(timeoutMilliseconds: Int(Archiver.stepInterval / 1_000_000))
-            if WallClock.monotonic - idleSince > Self.pauseNanoseconds { archiver.handleAbsence(.paused) }
+            if WallClock.monotonic - idleSince > Self.pauseNanoseconds { archiver.handlePause() }
         }
         let start = WallClock.monotonic
         var deadline = start + Self.drainNanoseconds
@@ -178,7 +178,7 @@ package final class ArchiveWorker: @unchecked Sendable {
             if case .makeRoom(let bytes, let done) = $0 { (bytes: bytes, done: done) } else { nil }
         }
         for case .forget(let command, let done) in items { archiver.forget(command, done: done) }
-        for case .lostLeader in items { archiver.handleAbsence(.withoutLeader) }
+        for case .hasLeader(let hasLeader) in items { archiver.setHasLeader(hasLeader, at: WallClock.monotonic) }
         if !isReplicated, let request = mailbox.catchUpRequest {
             mailbox.answer(request, caughtUpAt: writer.progress.state.index)
         }
@@ -228,7 +228,7 @@ package final class ArchiveWorker: @unchecked Sendable {
         appliedTimes.withLock { $0.record(index, at: WallClock.monotonic) }
     }
 
-    func handleLostLeader() { shared.inbox.submit(.lostLeader) }
+    func setHasLeader(_ hasLeader: Bool) { shared.inbox.submit(.hasLeader(hasLeader)) }
 
     /// See `Archiver.forget`.
     func forget(_ command: Forgetting, done: @escaping @Sendable (StorageError?) -> Void) {

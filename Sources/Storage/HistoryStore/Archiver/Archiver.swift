@@ -11,13 +11,6 @@ import StorageFiles
 /// hang is passed to the host as `ArchiverWork`, so retention never waits for it. Confined to one thread. See
 /// docs/architecture/history.md.
 package final class Archiver {
-    /// A way in which a running member loses touch with its cluster.
-    package enum Absence: Sendable {
-        /// The whole process has stood still.
-        case paused
-        case withoutLeader
-    }
-
     /// The caller's pause between steps, unless work ends earlier.
     package static let stepInterval = HistorySettings.second / 4
 
@@ -144,10 +137,14 @@ package final class Archiver {
         updateStatus(progress, at: time)
     }
 
-    /// Makes sure that a `forget` which the member has missed is not undone. Call it before the next step.
-    package func handleAbsence(_ absence: Absence) {
-        guard hasCaughtUp else { return }
-        for shipper in shippers { shipper.handleAbsence(absence, stored: inventory.contents.state.index) }
+    /// Call when the whole process has stood still, so that a `forget` which it has missed is not undone.
+    package func handlePause() {
+        for shipper in shippers where hasCaughtUp { shipper.handleAbsence(stored: inventory.contents.state.index) }
+    }
+
+    /// Call at each change, for the same reason.
+    package func setHasLeader(_ hasLeader: Bool, at now: MonotonicTime) {
+        for shipper in shippers { shipper.setHasLeader(hasLeader, at: now) }
     }
 
     /// Retention cannot remove an open segment, nor those after it, which exist while entries are applied again after a

@@ -19,8 +19,9 @@ final class Shipper {
 
     private struct Inquiry {
         let request: ArchiveMailbox.CatchUpRequest
-        /// The directory that has lost this member's files, and the file that waits for it. Nil after a pause.
+        /// The directory that has lost this member's files, and the file that waits for it. Nil after an absence.
         var loss: (directory: String, waiting: HistoryFile?)?
+        var isReported: Bool = false
     }
 
     private struct Retry {
@@ -59,10 +60,13 @@ final class Shipper {
     /// Whether the last failure was that the archive has another history.
     private var isContradicted = false
     private var logEndAtStart: UInt64 = 0
-    /// The entries that the cluster has committed while this member was down, or could not tell that it was paused.
+    /// The entries that the cluster has committed while this member was down. For a command, also while it was
+    /// paused or cut off.
     private var missed: (after: UInt64, upTo: UInt64?) = (0, nil)
     /// Nothing is delivered while the member finds out whether the cluster has forgotten something.
     private var inquiry: Inquiry?
+    /// Nil while the member has a leader.
+    private var leaderlessSince: MonotonicTime?
     /// Whether no earlier process of this member has used the destination.
     private var isFirstProcess = false
     private var presentTimeline: UInt32 = Timeline.unassigned
@@ -87,6 +91,8 @@ final class Shipper {
     /// When the directory last was idle or responded, or was reported as hanging.
     private var waitingSince = MonotonicTime.zero
 
+    /// An ordinary election is over sooner.
+    private static let cutOffNanoseconds: Int64 = 3 * HistorySettings.second
     private static let hangSeconds = Int64(Failpoint.limit("ETCLITE_ARCHIVE_HANG_SECONDS", otherwise: 30))
 
     init(
@@ -149,6 +155,7 @@ final class Shipper {
                 missed.upTo = answer
             }
         }
+        if isCutOff(at: now) { handleCutOff(stored: stored) }
         // Without receipts, the members that were present have delivered all that is forgotten, and the archive may be
         // a clean one by now.
         if store.kind != .directory, let entry = forgetting?.entry, entry > missed.after, entry <= missed.upTo ?? 0,
@@ -177,16 +184,35 @@ final class Shipper {
         startOver(after: stored)
     }
 
-    /// Called when the cluster may have gone on without this member, which may thus have missed a `forget`.
+    /// The cluster may have gone on without this member, which may thus have missed a `forget`.
     ///
     /// - Parameter stored: The last index that it had before.
-    func handleAbsence(_ absence: Archiver.Absence, stored: UInt64) {
+    func handleAbsence(stored: UInt64) {
         if let audit { return audit.discardView() }
-        // Nothing shows whether a command's destination was emptied. A member without a leader still delivers, because it
-        // may be the last one.
-        guard absence == .paused else { return }
+        // Nothing shows whether a command's destination was emptied.
         if inquiry == nil { missed = (stored, stored) }
         inquiry = Inquiry(request: mailbox.requestCatchUp())
+    }
+
+    func setHasLeader(_ hasLeader: Bool, at now: MonotonicTime) {
+        leaderlessSince = hasLeader ? nil : now
+        if !hasLeader { audit?.discardView() }
+    }
+
+    private func isCutOff(at now: MonotonicTime) -> Bool {
+        leaderlessSince.map { now - $0 >= Self.cutOffNanoseconds } ?? false
+    }
+
+    private func handleCutOff(stored: UInt64) {
+        if audit == nil, inquiry == nil { handleAbsence(stored: stored) }
+        guard let directory = inquiry?.loss?.directory, inquiry?.isReported == false else { return }
+        inquiry?.isReported = true
+        report(.failed("\(directory) lacks its files, and gets them again once this member has a leader"))
+    }
+
+    /// A member that is cut off still gives a command what it has, because it may be the last one.
+    private func isHeldByInquiry(at now: MonotonicTime) -> Bool {
+        inquiry.map { $0.loss != nil || !isCutOff(at: now) } ?? false
     }
 
     /// Treats the destination as a new one.
@@ -446,7 +472,7 @@ final class Shipper {
         presentTimeline = contents.timeline
         let items = next(contents, staged: staged)
         if !items.contains(where: \.file.isBase) { baseRetry = Retry() }
-        guard inquiry == nil, time.monotonic >= retry.notBefore else { return }
+        guard !isHeldByInquiry(at: time.monotonic), time.monotonic >= retry.notBefore else { return }
         let present = site(of: contents.timeline)
         // The record follows the first file of the timeline, and precedes all others.
         if let records, audit?.view != nil, progress.lastIndex(of: contents.timeline) != nil,
@@ -506,7 +532,7 @@ final class Shipper {
                 return
             }
             // A founder has recorded the other timelines itself, and has not seen what they have uploaded since.
-            if role == .beganWithData, item.timeline == contents.timeline, !view.hasOwnFile,
+            if role == .beganWithData || role == .recorder, item.timeline == contents.timeline, !view.hasOwnFile,
                 !(isFounding && settings.restoresAutomatically)
             {
                 delivery.records = view.unseen

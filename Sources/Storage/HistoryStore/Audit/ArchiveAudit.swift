@@ -43,6 +43,8 @@ final class ArchiveAudit {
         let disputes: Disputes
         /// See `RemoteListing.objection`.
         var objection: RemoteRecord?
+        /// The other timelines of a directory.
+        var others: Set<Timeline> = []
     }
 
     private enum Comparison: Sendable {
@@ -65,6 +67,8 @@ final class ArchiveAudit {
     private let recorder: DisputeRecorder
     /// As of the last listing of the present timeline.
     private var listed: (disputes: Disputes, end: UInt64)?
+    /// The other timelines that a directory had at the first listing, or that this member has disputed.
+    private var knownOthers: Set<Timeline>?
     private var stage: Stage?
     /// The start of the next listing. It is `max` while one runs, unless a delivery has outdated that one.
     private var dueAt = MonotonicTime.min
@@ -169,6 +173,8 @@ final class ArchiveAudit {
             // Members that name it by different paths each deliver every entry, so the pairs are limited.
             let pairs = SegmentOverlap.all(among: readable, acrossMembers: true).filter { !$0.isOfOneMember }
             survey.overlaps += pairs.suffix(1000)
+            let names: Set<String> = try site.store.list(site.store.path, cancellation).otherNames
+            survey.others = Set(names.compactMap { Timeline($0) }).subtracting([timeline])
         }
         survey.base = extent.base
         survey.end = extent.end
@@ -185,8 +191,7 @@ final class ArchiveAudit {
         } else if role == .beganEmpty, entries.first?.file.start == 0 {
             // In a directory, a restore asks for the timeline whenever there are several. That is only a conflict if
             // this one continues none of the others, and it ends when the first segment is pruned.
-            let names = try site.store.list(site.store.path, cancellation).otherNames
-            rivalry = names.compactMap { Timeline($0) }.contains { $0 != timeline } ? .noLatestTimeline : nil
+            rivalry = survey.others.isEmpty ? nil : .noLatestTimeline
         } else {
             rivalry = entries.isEmpty ? .empty : nil
         }
@@ -259,6 +264,8 @@ final class ArchiveAudit {
         let deliveredEnd = max(member.progress.end, member.progress.base, formerEnd)
         guard !survey.hasLostDeliveries else {
             formerEnd = deliveredEnd
+            // It may be another volume now.
+            knownOthers = nil
             if isPresent { outlook = survey.outlook == .clear ? .gap : survey.outlook }
             view = nil
             isViewInUse = false
@@ -267,7 +274,7 @@ final class ArchiveAudit {
         if !isViewInUse { view = survey.view }
         guard isPresent else { return nil }
         self.listed = (survey.disputes, survey.end)
-        if let objection = survey.objection { recorder.propose(objection, at: site, proof: .rival) }
+        if role != .recorder { objectToRival(in: survey, of: site) }
         if survey.end > member.lastIndex { dispute(site, at: survey.end, proof: .entries(upTo: survey.end)) }
         // A file of this member that it does not remember may have another history. The next delivery compares it.
         let isKnown =
@@ -328,6 +335,19 @@ final class ArchiveAudit {
         if let end = listed?.end, end <= lastIndex { dispute(site, at: end, proof: .contradiction) }
     }
 
+    private func objectToRival(in survey: Survey, of site: ArchiveSite) {
+        if let objection = survey.objection { recorder.propose(objection, at: site, proof: .rival) }
+        // A directory does not tell who has replaced whom, but a timeline that begins beside a running cluster is not that
+        // cluster's. One with its ID may be its own past, which a forced member has yet to deliver.
+        let known: Set<Timeline> = knownOthers ?? survey.others
+        knownOthers = known
+        let rivals: [Timeline] = survey.others.subtracting(known).filter { $0.cluster != site.timeline.cluster }
+        guard let rival = rivals.min(by: { $0.description < $1.description }) else { return }
+        let place: ArchiveSite = ArchiveSite(
+            store: site.store, timeline: rival, member: site.member, transfer: site.transfer)
+        recorder.propose(.disputed(choice: 0, rival, index: 0), at: place, proof: .rival)
+    }
+
     private func dispute(_ site: ArchiveSite, at index: UInt64, proof: DisputeRecorder.Proof) {
         guard let record = listed?.disputes.record(against: site.timeline, at: index) else { return }
         recorder.propose(record, at: site, proof: proof)
@@ -336,7 +356,8 @@ final class ArchiveAudit {
     /// See `DisputeRecorder.step`.
     func recordDisputes() -> Result<RemoteRecord, StorageError>? {
         let result: Result<RemoteRecord, StorageError>? = recorder.step()
-        if case .success = result {
+        if case .success(.disputed(_, let timeline, _)) = result {
+            knownOthers?.insert(timeline)
             listed = nil
             dueAt = .min
         }

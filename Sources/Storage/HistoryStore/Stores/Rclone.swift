@@ -136,7 +136,11 @@ package struct Rclone: ArchiveStore, Sendable {
         do throws(StorageError) {
             try download(root + name, to: scratch, options: options, bytes: entry.bytes, cancellation)
         } catch {
-            guard let reason = Self.decryptionErrors.first(where: error.description.hasSuffix) else { throw error }
+            guard let reason = Self.decryptionErrors.first(where: error.description.hasSuffix) else {
+                // As with an alias of a crypt remote, which adds a path of its own.
+                throw .failed(
+                    "it may be torn, but that could not be confirmed (\(error)). If only this file fails, remove it")
+            }
             throw .corrupted(file: directory + "/" + name, location: "its encryption", reason: "rclone: " + reason)
         }
     }

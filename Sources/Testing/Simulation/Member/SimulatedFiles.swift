@@ -37,7 +37,7 @@ final class SimulatedFiles: ReplicaFiles {
     func archive(upTo index: Index) { mailbox?.recordCaughtUp(at: index.value) }
     var catchUpRequest: Int? { mailbox?.catchUpRequest }
     func answerCatchUp(_ request: Int, at index: Index) { mailbox?.answer(request, caughtUpAt: index.value) }
-    func handleLostLeader() {}
+    func setHasLeader(_ hasLeader: Bool) {}
     func suspendArchiving(_ isSuspended: Bool) {}
 
     func checkState(onSound: @escaping () -> Void) {
