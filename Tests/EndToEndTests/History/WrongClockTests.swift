@@ -27,7 +27,7 @@ struct WrongClockTests {
         try client.put("/brief", "v", ["ttl": "1"])
         #expect(try eventually { try client.get("/brief").status == 404 })
         let deletion = try client.request("DELETE", "/v2/keys/new").index
-        #expect(try store.revert("/", "--v2", "--to", "@\(deletion - 1)", "--yes").succeeded)
+        #expect(try store.revert("/", "--v2", "--to", "@\(deletion - 1)", "--yes", "--force").succeeded)
         #expect(try hasRightTTL(client.get("/old").text) && hasRightTTL(client.get("/new").text))
         let minute = try #require(try client.get("/old").text.firstMatch(of: /"expiration":"(.{16})/)).1
         try store.server.stop()

@@ -156,7 +156,7 @@ extension RebuildTests {
             #expect(log.contains(line), "\(line)")
         }
         _ = try toolOutput("replay", testDir("data"), "--into", testDir("replayed"))
-        _ = try toolOutput("restore", testDir("backup.db"), "--data-dir", testDir("restored"))
+        _ = try toolOutput("restore", testDir("backup.db"), "--data-dir", testDir("restored"), "--bump-revision", "0")
         _ = try toolOutput("compact", testDir("data"), "--into", testDir("compacted"))
         for name in ["replayed", "restored", "compacted"] {
             let copy = try status(testDir(name))
