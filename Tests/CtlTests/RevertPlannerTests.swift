@@ -116,6 +116,21 @@ struct RevertPlannerTests {
         #expect(keys(steps) == ["/a", "/a/l", "/a/x"] && steps.map(\.status) == [.lock, .lock, .planned])
     }
 
+    @Test func keyInADirectoryWithATTLMayBeALock() {
+        var lock = directory
+        lock.expiration = Self.now + Self.second
+        func difference(_ key: String, _ before: KeyState?, _ after: KeyState?) -> KeyDifference {
+            KeyDifference(before: before, last: change(key, before, after, at: 10))
+        }
+        var lost = LostDirectories()
+        lost.add(difference("/lock", nil, lock))
+        var planner = RevertPlanner(.init(lastOverwritableIndex: Self.until), lost: lost)
+        let steps = ["/lock/owner", "/locked"].flatMap {
+            planner.add(difference($0, file("a"), file("b")), later: nil, liveLeases: [], now: Self.now)
+        }
+        #expect(steps.map(\.status) == [.lock, .planned])
+    }
+
     @Test func refreshIsNotUndoneButAShortenedTTLIs() {
         #expect(status(file("1", ttl: 10), file("1", ttl: 60)) == nil)
         #expect(status(file("1", ttl: 60), file("1", ttl: 10), forced) == .planned)

@@ -397,7 +397,8 @@ def old_volumes_that_overtake_the_archive_do_not_spoil_it(archive):
     cluster.lose()
     (timeline,) = archive.timelines()
     assert "is disputed" in archive.tool("restore", "--dry-run", status=1)
-    assert "is disputed" in archive.tool("status", status=1)
+    for command in "status", "verify":
+        assert "is disputed" in archive.tool(command, status=1)
     if cluster.returns:
         cluster.start()
         cluster.expect_waiting("is disputed")

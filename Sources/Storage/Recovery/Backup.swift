@@ -84,7 +84,7 @@ package enum Backup {
 
 extension LogContents {
     /// The empty entry of a new leader is all that an orderly shutdown may leave uncommitted.
-    fileprivate func hasWrites(in tail: UncommittedTail) throws(StorageError) -> Bool {
+    func hasWrites(in tail: UncommittedTail) throws(StorageError) -> Bool {
         var isFound: Bool = false
         try visit(from: link(at: tail.first.previous)) { (entry: LogEntry, _: UInt32) in
             isFound = entry.payload.kind != EntryKind.empty.rawValue

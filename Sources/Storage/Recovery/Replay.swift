@@ -28,6 +28,8 @@ package struct Replay: Sendable {
         package var notices: [String] = []
         /// What a new cluster has added to the v2 index and the v3 revision of `state`.
         package var bump: UInt64 = 0
+        /// Whether a new cluster omits writes at the end of a stopped member's log, which may have been acknowledged.
+        package var isDoubtful: Bool = false
 
         package var start: HistoryReplay.Start { replay.start }
         package var replayed: UInt64 { replay.replayed }
@@ -110,10 +112,13 @@ package struct Replay: Sendable {
         restore.mayDropAuth = mayDropAuth
         let options = try restore.options(for: Restore.Origin(replayed.state, of: timeline, description: description))
         _ = try BackupFile.startCluster(in: target, from: source.directory.path, as: options)
+        let tail: UncommittedTail? = isOpenEnded ? source.freshness.uncommittedTail(after: applied) : nil
+        var isDoubtful: Bool = false
+        if let tail, source.directory.lockHolder == .unlocked { isDoubtful = try source.log.hasWrites(in: tail) }
         return Report(
-            directory: name, replay: replayed, identity: options.identity,
-            uncommittedTail: isOpenEnded ? source.freshness.uncommittedTail(after: applied) : nil,
-            skipped: source.unreadable + replayed.skipped, notices: notices, bump: options.indexesSkipped)
+            directory: name, replay: replayed, identity: options.identity, uncommittedTail: tail,
+            skipped: source.unreadable + replayed.skipped, notices: notices, bump: options.indexesSkipped,
+            isDoubtful: isDoubtful)
     }
 }
 

@@ -189,7 +189,7 @@ package struct Restore: Sendable {
         guard !otherMembers.isEmpty, let clock = bumpTime.flatMap({ RevisionClock.revision(at: $0) }) else { return [] }
         return [
             "if a cluster has been restored from this backup before, the default bump repeats its revisions; in that case, "
-                + "restore every member with --bump-revision \(clock + TimelineEnds.bumpStep)"
+                + "restore every member with --bump-revision \(clock + TimelineEnds.bumpStep). Take that number from one host only"
         ]
     }
 

@@ -76,6 +76,13 @@ package struct RestoreVerification: Sendable {
             }
             try verify(directory, from: archive.source, in: scratch.path, progress)
         }
+        if timeline == nil, archive.latest == nil,
+            let newest = timelines.max(by: { $0.end?.time ?? .min < $1.end?.time ?? .min }),
+            let name = newest.timeline,
+            try Disputes(archive.source.list(Archive.locate(newest.path).directory)).contains(name)
+        {
+            problems.append(Disputes.explanation(of: name))
+        }
         guard let records = archive.source.records else { return }
         if let latest = archive.latest, records.ends[latest.timeline, default: 0] == 0 {
             problems.append("all files of the latest timeline, \(latest.timeline), are missing")

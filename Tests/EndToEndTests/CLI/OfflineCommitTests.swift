@@ -26,6 +26,9 @@ struct OfflineCommitTests {
         #expect(backup.termination == .exit(1) && backup.text.contains("not known to be committed"), "\(backup.text)")
         #expect(try Program.etcliteutl("get", testDir("backup"), "/k").text == "committed\n")
 
+        let replay = try Program.etcliteutl("replay", leader.directory, "--to", "now", "--into", testDir("replayed"))
+        #expect(replay.termination == .exit(1) && Files.exists(testDir("replayed")), "\(replay.text)")
+
         leader.flags.append("--force-new-cluster")
         try leader.start()
         #expect(

@@ -257,8 +257,13 @@ struct ArchiverTests {
         try #require(try server.client().put("/key", "another history").isSuccess)
         try server.stop()
         #expect(eventually { server.log.contains("has a different history for the same indexes") }, "\(server.log)")
-        let restored = try HistoryFiles.restore(testDir("archive"), into: testDir("restored"))
-        #expect(try restored.files().files["/key"]?.value == "archived at shutdown")
+        let refused = try Program.etcliteutl("restore", "--archive", testDir("archive"), "--dry-run")
+        #expect(refused.termination == .exit(1) && refused.text.contains("is disputed"), "\(refused.text)")
+        let timeline = try #require(Files.names(testDir("archive")).first)
+        let chosen = try Program.etcliteutl(
+            "restore", "--archive", testDir("archive"), "--timeline", timeline, "--data-dir", testDir("restored"))
+        try #require(chosen.succeeded, "\(chosen.text)")
+        #expect(try Server(testDir("restored")).files().files["/key"]?.value == "archived at shutdown")
     }
 
     @Test("An unusable archive directory fails the start of a new member")

@@ -69,6 +69,9 @@ struct ClientMemoryTests {
         try #require(response.status == 429)
         #expect(response.text.contains("raise --memory-budget") && response.text.contains("not applied") == writes)
         #expect(try client.range("b").states.isEmpty)
+        let afterDelete = Array(repeating: ranges, count: 7).joined(separator: ",")
+        let json = #"{"success":[{"request_delete_range":{"key":"YQ=="}},\#(afterDelete)]}"#
+        #expect(try server.client().request("POST", "/v3/kv/txn", json: json).status == 200)
     }
 
     @Test(arguments: ["v2", "v3"])

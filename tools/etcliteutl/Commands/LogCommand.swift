@@ -101,7 +101,7 @@ struct LogCommand: ParsableCommand {
         var columns = [Self.aligned(["\(line.entry.index)", "\(line.entry.term)", time, client, line.kindName])]
         columns.append(line.operationName.isEmpty ? "-" : line.operationName)
         if !payload.path.isEmpty || line.command != nil {
-            columns.append(payload.path.isEmpty ? "/" : SafeText.escaped(payload.path))
+            columns.append(payload.path.isEmpty ? "/" : KeyFormat.format(payload.path))
         }
         if line.command?.isDirectory == true { columns.append("(directory)") }
         // A transaction's entry shows one of its values, which it need not have written.

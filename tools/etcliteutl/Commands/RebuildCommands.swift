@@ -51,6 +51,11 @@ struct ReplayCommand: ParsableCommand {
         let report = try Remedy.suggesting(for: directory) {
             try replay.run(directory, into: into, progress: common.progressReporter())
         }
+        show(report, isNewCluster: replay.to != nil)
+        if report.isDoubtful { throw Backup.doubt(about: into) }
+    }
+
+    private func show(_ report: Replay.Report, isNewCluster: Bool) {
         for notice in report.notices { Output.note(notice) }
         for error in report.skipped { Output.note("not used: \(error)") }
         if common.json {
@@ -62,7 +67,7 @@ struct ReplayCommand: ParsableCommand {
             ]
             return Output.print(json: json.adding(report.replay.json))
         }
-        let ids = replay.to == nil ? "" : " (new)"
+        let ids = isNewCluster ? " (new)" : ""
         let bump = report.bump == 0 ? "" : ", plus \(report.bump)"
         let state = report.state
         Output.print(table: [
@@ -73,7 +78,7 @@ struct ReplayCommand: ParsableCommand {
             ("revision", "\(state.revisions.current)\(bump)"), ("v2 index", "\(state.keysIndex)\(bump)"),
             ("state hash", state.hash.hex), ("verification", report.replay.verificationText),
         ])
-        guard replay.to == nil else {
+        guard !isNewCluster else {
             return Output.print(
                 "Next, start the new cluster, with ports of its own if the old one still runs: "
                     + "etclite --data-dir \(SafeText.shellQuoted(into))")

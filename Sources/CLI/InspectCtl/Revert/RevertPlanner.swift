@@ -99,7 +99,7 @@ struct RevertPlanner {
         }
         if KeyState.isReverted(current, to: step.target) { return step.with(.alreadyReverted) }
         if hasExpired, !options.restoresExpired { return step.with(.expired) }
-        if isLock || step.mayBeLock, !options.changesLocks { return step.with(.lock) }
+        if isLock || step.mayBeLock || lost.isBelowTTL(undone.key), !options.changesLocks { return step.with(.lock) }
         if options.isDeletedOnly, current != nil { return step.with(.conflict) }
         if let later, !options.mayOverwrite(later), !isHalfReplaced(undone, later) {
             return step.with(.conflict)
@@ -122,9 +122,16 @@ struct LostDirectories {
     var expirations: [[UInt8]: Int64] = [:]
     /// False if the user may not read some of the directories.
     var isComplete = true
+    /// The directories that have changed since `--to`, and have a TTL now. Each may be a lock with a new holder.
+    var expiring: Set<[UInt8]> = []
+
+    func isBelowTTL(_ path: [UInt8]) -> Bool {
+        !expiring.isEmpty && Self.ancestors(of: path).contains(where: expiring.contains)
+    }
 
     /// - Parameter difference: A node's changes from `--to` up to the present.
     mutating func add(_ difference: KeyDifference) {
+        if let after = difference.after, after.isDirectory, after.expiration != nil { expiring.insert(difference.key) }
         guard let before = difference.before, before.isDirectory, difference.after?.created != before.created else {
             return
         }

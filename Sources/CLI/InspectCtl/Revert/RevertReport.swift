@@ -134,7 +134,9 @@ extension RevertStep {
                 ? "its TTL, or that of its directory, has run out" : "its lease \(GoFormat.lease(lease)) is gone"
         case .lock:
             label = "skip"
-            detail = (lockReason ?? "it contains a node that may be a lock") + "; only --force changes it"
+            detail =
+                (lockReason ?? "it is in a directory with a TTL, or contains a node that may be a lock")
+                + "; only --force changes it"
         case .tooLarge:
             label = "skip"
             detail = "the guarded write is larger than the server accepts"

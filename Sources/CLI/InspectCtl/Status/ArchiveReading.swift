@@ -48,7 +48,7 @@ struct ArchiveReading {
             found.append(
                 Problem(
                     .archiveConflict,
-                    "\(flag) has another timeline with writes that this cluster lacks, as after an accidental empty start"
+                    "\(flag) has another timeline with writes that this cluster lacks, as after an accidental empty start, or of a copy"
                 ))
         } else if outlook == .otherTimeline {
             found.append(

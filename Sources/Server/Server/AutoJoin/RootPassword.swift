@@ -39,8 +39,12 @@ struct RootPassword: Sendable {
             throw .fatal("\(subject) contains a line break; write it without one, as `printf %s PASSWORD` does")
         }
         guard !password.isEmpty, PasswordHash.rejection(of: password) == nil else { throw unusable(path) }
+        // A login carries the password in a protobuf string.
+        guard let text = String(validating: password, as: UTF8.self) else {
+            throw .fatal("\(subject) is not UTF-8, so no client could log in; save it as UTF-8")
+        }
         // Nobody would type the carriage return, the blank or the byte order mark that an editor has left.
-        let scalars = String(decoding: password, as: UTF8.self).unicodeScalars
+        let scalars = text.unicodeScalars
         for (scalar, verb) in [(scalars.first, "begins"), (scalars.last, "ends")] {
             guard let scalar, scalar.properties.isWhitespace || SafeText.isUnsafe(scalar) else { continue }
             throw .fatal(

@@ -87,6 +87,9 @@ extension Operation {
     /// Stands for any number. It is more than a credit covers, and sums of it cannot overflow.
     private static let manyKeys: Int = 1 << 20
 
+    /// Each can split every later range. Ignoring one only overstates the size.
+    private static let maxConsideredDeletions: Int = 8
+
     fileprivate var maxReturnedKeys: Int {
         switch self {
         case .put(let request): return request.wantsPrevious ? 1 : 0
@@ -105,15 +108,38 @@ extension Operation {
     /// A read that returns the keys which this would return, apart from its own puts.
     fileprivate func asRead(takingAllBranches: Bool) -> Operation {
         func reads(_ operations: [Operation]) -> [Operation] {
-            operations.filter { $0.maxReturnedKeys > 0 }.map { $0.asRead(takingAllBranches: takingAllBranches) }
+            var deleted: [KeyRange] = []
+            var reads: [Operation] = []
+            for operation in operations {
+                if operation.maxReturnedKeys > 0 {
+                    reads += operation.asRead(takingAllBranches: takingAllBranches).reading(without: deleted)
+                }
+                if case .delete(let request) = operation, deleted.count < Self.maxConsideredDeletions {
+                    deleted.append(request.range)
+                }
+            }
+            return reads
         }
         switch self {
         case .range: return self
         case .put(let request): return .range(RangeRequest(KeyRange(request.key)))
         case .delete(let request): return .range(RangeRequest(request.range))
-        case .txn(let txn) where takingAllBranches: return .txn(Txn(success: reads(txn.success + txn.failure)))
+        case .txn(let txn) where takingAllBranches: return .txn(Txn(success: reads(txn.success) + reads(txn.failure)))
         case .txn(let txn):
             return .txn(Txn(compares: txn.compares, success: reads(txn.success), failure: reads(txn.failure)))
+        }
+    }
+
+    /// Leaves out the keys that earlier operations of the same transaction delete.
+    private func reading(without deleted: [KeyRange]) -> [Operation] {
+        guard case .range(let request) = self, request.revision <= 0 else { return [self] }
+        let remaining: [KeyRange] = deleted.reduce([request.range]) { parts, gone in
+            parts.flatMap { $0.subtracting(gone) }
+        }
+        return remaining.map { range in
+            var part: RangeRequest = request
+            part.range = range
+            return .range(part)
         }
     }
 

@@ -358,6 +358,8 @@ final class ArchiveAudit {
         let result: Result<RemoteRecord, StorageError>? = recorder.step()
         if case .success(.disputed(_, let timeline, _)) = result {
             knownOthers?.insert(timeline)
+            // The next listing would show it too, but a failing member may wait long for that.
+            if outlook == .otherTimeline { outlook = .disputed }
             listed = nil
             dueAt = .min
         }
