@@ -40,7 +40,10 @@ struct DeploymentTests {
             try FileManager.default.createDirectory(
                 atPath: testDir("data/member/" + name), withIntermediateDirectories: true)
         }
-        try Server(testDir("data"), flags: ["--import-etcd"]).stop()
+        let importing = try Server(spawning: testDir("data"), flags: ["--import-etcd"])
+        #expect(importing.child.wait(seconds: Server.startSeconds) == .exit(1))
+        #expect(importing.log.contains("found nothing to import"), "\(importing.log)")
+        try Server(testDir("data")).stop()
     }
 
     @Test(
