@@ -388,7 +388,8 @@ let targets: [Target] = [
             "StateStore",
             "StateTransfer", "SQLite", "V2Store", "Codec", "GoCompat", "Kubernetes", "OperatorText", "Presentation",
             "EtcdProto",
-            "GRPCTransport", "etclite", "APICommon", "V3API", "ClientAPI", "FuzzTargets", "Recovery", protobuf,
+            "GRPCTransport", "etclite", "APICommon", "V3API", "ClientAPI", "FuzzTargets", "Recovery", "History",
+            "InspectProto", protobuf,
         ] + nio,
         exclude: ["Clients", "Costs/budgets.txt", "Costs/counters.c"]),
     .target(

@@ -15,12 +15,18 @@ struct PackedChangesTests {
             after: KeyState(value: [], created: 1, modified: 1)),
     ]
 
-    @Test(arguments: [true, false]) func pageKeepsAllFieldsButTheOrdinal(isPacked: Bool) {
+    @Test func pageKeepsAllFieldsButTheOrdinal() {
         var sent = changes
         sent[0].ordinal = 3
-        let json = Inspect.encode(Inspect.Changes(sent, after: 1, skip: 0, isFiltered: false, isPacked: isPacked))
+        let json = Inspect.encode(Inspect.Changes(sent, after: 1, skip: 0, isFiltered: false))
         let page: Inspect.Changes? = Inspect.decode(json)
         #expect(page?.keyChanges(in: .v2) == changes)
+    }
+
+    @Test func pageHasTheListThatAClientOfThePreviousReleaseRequires() {
+        struct Page: Decodable { let changes: [Int] }
+        let page: Page? = Inspect.decode(Inspect.encode(Inspect.Changes(changes, after: 1, skip: 0, isFiltered: false)))
+        #expect(page?.changes == [])
     }
 
     @Test func truncatedChangeIsRejected() {

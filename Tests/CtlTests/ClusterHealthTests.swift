@@ -105,11 +105,10 @@ struct ClusterHealthTests {
         }
     }
 
-    @Test func oldFailureOfTheArchiveIsNoProblemAndOneOfUnknownAgeIsNotHealthy() {
+    @Test func oldFailureOfTheArchiveIsNoProblem() {
         #expect(health(archive(["failures_total": 1, "failure_age_seconds": 299])).verdict == .degraded)
         #expect(
             health(archive(["failures_total": 1, "failure_age_seconds": 300, "lag_seconds": 5])).verdict == .healthy)
-        #expect(health(archive(["failures_total": 1, "lag_seconds": 5])).verdict == .unknown)
     }
 
     @Test func newArchiveIsNoProblemButOneWithAGapIs() {
@@ -156,13 +155,37 @@ struct ClusterHealthTests {
         #expect(health(pages[0], pages[1]).text.contains("the writes of the last 16 s"))
     }
 
+    @Test func clusterThatCanBeFinalizedSaysSoAndIsHealthy() {
+        func page(format: Int = 1, latest: Int = 2) -> String {
+            "etclite_format \(format)\netclite_format_latest \(latest)\n"
+        }
+        let ready = health(page(), page(), page())
+        #expect(ready.verdict == .healthy && ready.problems.isEmpty)
+        #expect(ready.text.split(separator: "\n").count { $0.contains("etclitectl upgrade finalize") } == 1)
+        for other in [
+            health(""), health(page(), ""), health(page(), page(latest: 3)), health(page(format: 2)),
+            health(page(), page(format: 2)), health(page(), page(), failing: 2), health(page(), page(), cut: [1, 2]),
+            health(page() + "etclite_alarms{alarm=\"NOSPACE\"} 1"), ClusterHealth(members: [], answers: []),
+        ] {
+            #expect(!other.text.contains("finalize"), "\(other.text)")
+        }
+    }
+
     @Test func cutBetweenTwoFollowersLeavesNoMemberToLose() {
         #expect(health("", "", "", cut: [2, 3]).headline == "Degraded: 3 of 3 members; can lose 0; 2 problems")
     }
 
     @Test func returnIsPromisedOnlyAfterAListingWithoutAnObstacle() {
         let enabled = archive(isListed: false) + "etclite_archive_return_enabled 1\netclite_archive_return_checked 1\n"
-        let clear = enabled + "etclite_archive_return_blocked{reason=\"none\"} 0"
+        func page(_ reason: String) -> String {
+            // A listing cannot show an obstacle in the flags.
+            let listed =
+                ["invalid_flags", "cluster_state_existing", "listed_member_missing", "flags_differ"].contains(reason)
+                ? "none" : reason
+            return enabled + "etclite_archive_return_blocked{reason=\"\(reason)\"} \(reason == "none" ? 0 : 1)\n"
+                + "etclite_archive_restore_blocked{destination=\"remote\",reason=\"\(listed)\"} \(listed == "none" ? 0 : 1)"
+        }
+        let clear = page("none")
         #expect(health(enabled).verdict == .unknown)
         #expect(health(clear).verdict == .healthy && health(clear).text.contains("restore: yes"))
         let unchecked = clear.replacing("checked 1", with: "checked 0")
@@ -175,13 +198,13 @@ struct ClusterHealthTests {
             "cold_storage", "invalid_flags", "cluster_state_existing", "listed_member_missing", "flags_differ",
             "of_a_later_release",
         ] {
-            let blocked = health(enabled + "etclite_archive_return_blocked{reason=\"\(reason)\"} 1")
+            let blocked = health(page(reason))
             #expect(blocked.problems.last?.alert == .returnBlocked && blocked.text.contains("restore: no, it would"))
             #expect(
                 blocked.text.contains("possibly everything")
                     == ["empty", "gap", "two_histories", "cold_storage"].contains(reason))
         }
-        let conflict = health(clear, enabled + "etclite_archive_return_blocked{reason=\"two_histories\"} 1")
+        let conflict = health(clear, page("two_histories"))
         #expect(conflict.text.contains("possibly everything"), "one member has seen it")
     }
 }

@@ -1,10 +1,9 @@
 #!/usr/bin/env python3
-"""Corrupts stores in ways that page checksums cannot show, and requires the verdicts of release 1.2.0.
+"""Corrupts stores in ways that page checksums cannot show, and requires the recorded verdicts.
 
-    corrupt_stores.py                                   the sample, against the recorded verdicts
-    corrupt_stores.py --reference DIR --cases 3000      any number of cases, against the programs in DIR
-    corrupt_stores.py --reference DIR --record          records the sample's verdicts again
-    corrupt_stores.py --make-stores                     writes the sound stores again; --record must follow
+    corrupt_stores.py                   compares the verdicts
+    corrupt_stores.py --record          records them again; review each line that changes
+    corrupt_stores.py --make-stores     writes the sound stores again; --record must follow
 
 The sound stores are the files of one member after each of several clean stops. A case takes one of them, sometimes with
 a compaction that is unfinished or a log that is ahead. It then puts pages back to an earlier version, or changes rows or
@@ -12,7 +11,6 @@ bytes and repairs the checksums. Each case follows from its number.
 """
 import argparse
 import collections
-import concurrent.futures
 import contextlib
 import functools
 import io
@@ -247,11 +245,9 @@ COMMANDS = {
     "backup": "etcliteutl backup data new.db",
     "compact": "etcliteutl compact data --into compacted",
 }
-# These only check, so their words must be the same too.
-CHECKS = ["verify-directory", "snapshot-status"]
 
 
-def outcomes(programs, names, directory, backup):
+def outcomes(names, directory, backup):
     """Returns the exit status and the output of each command."""
     work = pathlib.Path(harness.SCRATCH, f"case-{os.getpid()}")
     (work / "data/member").mkdir(parents=True)
@@ -263,12 +259,12 @@ def outcomes(programs, names, directory, backup):
     def run(command):
         program, *arguments = command.split()
         done = subprocess.run(
-            [os.path.join(programs, program), *arguments], cwd=work, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=120
+            [os.path.join(harness.BIN, program), *arguments], cwd=work, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=120
         )
         return done.returncode, done.stdout.decode(errors="replace")
 
     found = {name: run(COMMANDS[name]) for name in names}
-    if "compact" in found and programs == harness.BIN:
+    if "compact" in found:
         left = {entry.name for entry in work.iterdir()} - {"data", "backup.db"}
         made = {"restore": "restored", "backup": "new.db", "compact": "compacted"}
         assert left == {file for name, file in made.items() if found[name][0] == 0}, (left, found)
@@ -288,24 +284,17 @@ def verdicts(found):
     return words
 
 
-def try_case(number, options, recorded):
-    """Returns the case's line of verdicts, and its differences."""
+def try_case(number, recorded):
+    """Returns the case's line of verdicts, and its differences from the recorded line, if there is one."""
     directory, backup = corrupt_store(number, False), corrupt_store(number, True)
-    names = list(COMMANDS) if number < options.sample else CHECKS
-    ours = outcomes(harness.BIN, names, directory, backup)
-    differences = []
-    if options.reference:
-        theirs = outcomes(options.reference, names, directory, backup)
-        expected = verdicts(theirs)
-        differences += [f"{name} says:\n{ours[name][1]}not:\n{theirs[name][1]}" for name in CHECKS if ours[name] != theirs[name]]
-    else:
-        expected = dict(zip(COMMANDS, recorded[number].split(" | ")[1:]))
+    found = outcomes(COMMANDS, directory, backup)
+    words = verdicts(found)
+    expected = dict(zip(COMMANDS, recorded.split(" | ")[1:])) if recorded else words
     line = " | ".join([f"{number}: {directory[0]}", *expected.values()])
-    # The `compact` of 1.2.0 failed only for a wrong state hash. Now it also has the check of `backup`.
-    if expected.get("compact") == "sound":
-        expected["compact"] = expected["backup"]
-    differences += [f"{name}: {word}, not {expected[name]}:\n{ours[name][1]}" for name, word in verdicts(ours).items() if word != expected[name]]
-    return line, differences
+    # `compact` also has the check of `backup`, which a recorded verdict may lack.
+    if expected["compact"] == "sound":
+        expected = {**expected, "compact": expected["backup"]}
+    return line, [f"{name}: {word}, not {expected[name]}:\n{found[name][1]}" for name, word in words.items() if word != expected[name]]
 
 
 def expect_compact_to_reject_a_corrupt_value_that_the_log_replaces():
@@ -318,7 +307,7 @@ def expect_compact_to_reject_a_corrupt_value_that_the_log_replaces():
         database.execute("UPDATE revisions SET value = zeroblob(length(value)) WHERE change = ?", [replaced])
 
     directory = None, edited(stores()["6/tree.db"], zero_value), stores()["7/log.db"]
-    status, output = outcomes(harness.BIN, ["restore", "backup", "compact"], directory, (None, b""))["compact"]
+    status, output = outcomes(["restore", "backup", "compact"], directory, (None, b""))["compact"]
     assert status == 1 and "state_hash" in output, output
 
 
@@ -326,27 +315,21 @@ def expect_counters_that_would_overflow_to_be_rejected():
     """The log is ahead, so applying it increments them."""
     for update in ["UPDATE newest SET version = ?", "UPDATE revisions SET depth = ?"]:
         file = edited(stores()["6/tree.db"], lambda database: database.execute(update, [2**63 - 1]))
-        found = outcomes(harness.BIN, ["restore", "backup", "compact"], (None, file, stores()["7/log.db"]), (None, b""))
+        found = outcomes(["restore", "backup", "compact"], (None, file, stores()["7/log.db"]), (None, b""))
         assert found["backup"][0] == found["compact"][0] == 1, found
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--reference", help="the directory with the programs of 1.2.0")
-    parser.add_argument("--cases", type=int, default=SAMPLE)
-    parser.add_argument("--sample", type=int, default=SAMPLE, help="the cases that all commands get, and not only the checks")
     parser.add_argument("--record", action="store_true")
     parser.add_argument("--make-stores", action="store_true")
     options = parser.parse_args()
     if options.make_stores:
         return make_stores()
-    if not options.reference and (options.record or max(options.cases, options.sample) > SAMPLE):
-        parser.error("that needs --reference")
     expect_compact_to_reject_a_corrupt_value_that_the_log_replaces()
     expect_counters_that_would_overflow_to_be_rejected()
-    recorded = [] if options.reference else VERDICTS.read_text().splitlines()[1:]
-    with concurrent.futures.ProcessPoolExecutor(os.cpu_count() if options.reference else 1) as pool:
-        results = list(pool.map(functools.partial(try_case, options=options, recorded=recorded), range(options.cases), chunksize=5))
+    recorded = [None] * SAMPLE if options.record else VERDICTS.read_text().splitlines()[1:]
+    results = [try_case(number, recorded[number]) for number in range(SAMPLE)]
     if options.record:
         VERDICTS.write_text("\n".join([" | ".join(["case", *COMMANDS]), *(line for line, _ in results)]) + "\n")
     failures = [f"case {line}\n" + "\n".join(differences) for line, differences in results if differences]

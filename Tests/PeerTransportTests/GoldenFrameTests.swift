@@ -12,7 +12,7 @@ import Testing
 struct GoldenFrameTests {
     private let identity = PeerIdentity(
         cluster: ClusterID(0xc1), member: MemberID(1),
-        program: MemberProgram(release: "1.0.0", etcdVersion: "3.5.0", latestFormat: 1, commitsEarly: false))
+        program: MemberProgram(release: "1.0.0", etcdVersion: "3.5.0", latestFormat: 1))
     private let message = heartbeat(1, from: MemberID(1), to: MemberID(2))
     private let header = SnapshotHeader(
         position: LogPosition(index: 300, term: 2), term: 5,
@@ -20,17 +20,22 @@ struct GoldenFrameTests {
         bytes: 9)
     private let snapshot = Array("123456789".utf8)
 
+    /// Most samples of a handshake end before its optional fields: the import ID, and one more byte.
+    private func frame(_ handshake: Handshake, without count: Int = 9) -> ByteBuffer {
+        var writer = ByteWriter()
+        handshake.encode(into: &writer)
+        return Frame.wrap([FrameKind.handshake.rawValue] + writer.bytes.dropLast(count))
+    }
+
     private var frames: [String: [UInt8]] {
         var frames: [String: ByteBuffer] = [:]
         for purpose in Golden.numbers(of: Handshake.Purpose.self).compactMap(Handshake.Purpose.init) {
-            frames["handshake, \(purpose)"] = Frame.wrap(
-                .handshake, Handshake(purpose, from: identity, to: MemberID(2)).encode)
+            frames["handshake, \(purpose)"] = frame(Handshake(purpose, from: identity, to: MemberID(2)))
         }
         var imported = Handshake(.messages, from: identity, to: MemberID(2))
         imported.importID = 7
-        frames["handshake, imported"] = Frame.wrap(.handshake, imported.encode)
-        var newer = Handshake(.messages, from: identity, to: MemberID(2))
-        newer.program.commitsEarly = true
+        frames["handshake, imported"] = frame(imported, without: 1)
+        let newer = Handshake(.messages, from: identity, to: MemberID(2))
         frames["handshake, early commits"] = Frame.wrap(.handshake, newer.encode)
         let newerReply = HandshakeReply(handshake: newer, rejection: nil)
         #expect(HandshakeReply(newerReply.frame) == newerReply)
@@ -40,7 +45,8 @@ struct GoldenFrameTests {
                 handshake: Handshake(.messages, from: identity, to: MemberID(2)),
                 rejection: reason.map { .init($0, "no") })
             #expect(HandshakeReply(reply.frame) == reply)
-            frames["handshake reply, " + (reason.map { "\($0)" } ?? "accepted")] = Frame.wrap(reply.frame)
+            frames["handshake reply, " + (reason.map { "\($0)" } ?? "accepted")] = Frame.wrap(
+                Array(reply.frame.dropLast(9)))
         }
         for source in Golden.numbers(of: ClockReading.Source.self).compactMap(ClockReading.Source.init) {
             frames["time, \(source)"] = Frame.wrap(

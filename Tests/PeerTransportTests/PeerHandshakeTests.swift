@@ -31,6 +31,28 @@ struct PeerHandshakeTests {
         #expect(try one.servesHTTP())
     }
 
+    @Test("An incompatible release is logged once for each direction, and stops neither member")
+    func incompatibleReleaseIsLoggedOnceAndStopsNoMember() throws {
+        let old = try TestMember(1)
+        let new = try TestMember(2)
+        try new.onLoop { $0.record.rejections[MemberID(1)] = HandshakeRejection(.incompatibleVersion, "too old") }
+        try old.setPeers(new)
+        try new.setPeers(old)
+        #expect(try new.eventually { $0.record.logEvents.count >= 2 })
+        // The old member accepts each call, which the new one then ends.
+        #expect(try old.eventually { $0.record.events.count >= 3 })
+        #expect(try old.onLoop { $0.record.events.allSatisfy { $0 == .linkLost(MemberID(2), .incoming) } })
+        #expect(try new.onLoop { $0.record.events.isEmpty })
+        #expect(
+            try old.onLoop { $0.record.texts } == [
+                "request sent was ignored by peer 2 (server version incompatible: too old)"
+            ])
+        #expect(
+            try new.onLoop { $0.record.texts.sorted() } == [
+                "rejected peer 1: too old", "request sent was ignored by peer 1 (server version incompatible: too old)",
+            ])
+    }
+
     @Test("A removed member learns of its removal from the peer that it dials")
     func removedMemberLearnsOfRemovalFromHandshake() throws {
         let one = try TestMember(1)
@@ -130,14 +152,15 @@ struct PeerHandshakeTests {
     func wireFormatMatchesGoldenBytes() {
         let identity = PeerIdentity(
             cluster: ClusterID(0x0102), member: MemberID(1),
-            program: .init(release: "1.0.0", etcdVersion: "3.4.23", latestFormat: 1, commitsEarly: false))
+            program: .init(release: "1.0.0", etcdVersion: "3.4.23", latestFormat: 1))
         let handshake = Handshake(.snapshot, from: identity, to: MemberID(2))
         let handshakeHex =
             "0202" + "0201000000000000" + "0100000000000000" + "0200000000000000" + "06332e342e3233" + "05312e302e3001"
+            + "0000000000000000" + "01"
         #expect(
             String(decoding: Handshake.preface, as: UTF8.self) == "ETCLITE/PEER/1\r\n" && Handshake.preface.count == 16)
         let frame = Frame.wrap(.handshake) { handshake.encode(into: &$0) }
-        #expect(hex(frame) == "29000000" + "c107cbca" + "01" + handshakeHex)
+        #expect(hex(frame) == "32000000" + "eed134e0" + "01" + handshakeHex)
         let rejection = HandshakeRejection(.senderRemoved, "gone")
         #expect(
             HandshakeReply(handshake: handshake, rejection: rejection).frame

@@ -5,8 +5,7 @@ import Testing
 struct EarlyCommitTests {
     /// A leader of term 1 whose first entry all peers have just acknowledged.
     private func leader(voters: [MemberID] = [1, 2, 3], learners: [MemberID] = []) -> RaftHarness {
-        var harness = RaftHarness(voters: voters, learners: learners)
-        harness.step(.earlyCommitPeers([2, 3, 4, 5]))
+        var harness = RaftHarness(voters: voters, learners: learners, announces: true)
         harness.becomeLeader(with: Array(voters.dropFirst()) + learners)
         return harness
     }
@@ -42,13 +41,6 @@ struct EarlyCommitTests {
         #expect(write(&harness).isEmpty)
     }
 
-    @Test(arguments: [[2, 4], [2, 3]] as [Set<MemberID>])
-    func leaderDoesNotAnnounceBesideAnOlderMember(newer: Set<MemberID>) {
-        var harness = leader(learners: [4])
-        harness.step(.earlyCommitPeers(newer))
-        #expect(write(&harness).isEmpty)
-    }
-
     @Test func leaderDoesNotAnnounceDuringAChangeOfTheMembership() {
         var harness = leader(voters: [1, 2, 3, 4])
         harness.step(.proposed([.remove(4)]))
@@ -58,8 +50,7 @@ struct EarlyCommitTests {
     }
 
     @Test func leaderDoesNotAnnounceBeforeItsFirstEntryIsCommitted() {
-        var harness = RaftHarness(term: 1, log: log([1]))
-        harness.step(.earlyCommitPeers([2, 3]))
+        var harness = RaftHarness(term: 1, log: log([1]), announces: true)
         harness.step(.campaign)
         harness.receive(2, 1, .preVoteReply(granted: true))
         harness.persistAll()

@@ -152,7 +152,6 @@ final class SmallCluster {
             now: now, seed: generator.next())
         members[slot].isUp = true
         members[slot].wakeUp = members[slot].core?.wakeUp
-        deliver(.earlyCommitPeers(Set((1...9).map { MemberID($0) })), to: id)
         let isSingleVoter = disk.configuration(at: disk.last.index).voters == [id]
         if isSingleVoter { deliver(.campaign, to: id) }
     }

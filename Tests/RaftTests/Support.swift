@@ -30,12 +30,15 @@ struct RaftHarness {
 
     static let id: MemberID = 1
 
+    /// - Parameter announces: Off, so that a test of another rule sees only the messages of that rule.
     init(
         voters: [MemberID] = [1, 2, 3], learners: [MemberID] = [], term: UInt64 = 0, vote: MemberID = .none,
         commit: UInt64 = 0,
         log: TermRuns = TermRuns(), changes: [(Index, ConfigurationChange)] = [], applied: Index = 0,
-        settings: CoreSettings = CoreSettings(), seed: UInt64 = 7
+        settings: CoreSettings = CoreSettings(), announces: Bool = false, seed: UInt64 = 7
     ) {
+        var settings = settings
+        settings.announces = announces
         core = RaftCore(
             id: RaftHarness.id, settings: settings,
             hardState: HardState(term: Term(term), vote: vote, commit: Index(commit)),

@@ -134,7 +134,6 @@ struct Cluster {
         member.isUp = true
         members[slot] = member
         handle(slot, .started)
-        handle(slot, .earlyCommitPeers(Set((1...9).map { MemberID($0) })))
         apply(slot)
     }
 

@@ -1,3 +1,4 @@
+import GoCompat
 import Members
 import PeerTransport
 import Raft
@@ -12,10 +13,14 @@ import Testing
         own: JoinIdentity(name: "a", token: "token", peerURLs: ["http://a:2380"]),
         peerURLs: ["a": ["http://a:2380"], "b": ["http://b:2380"], "c": ["http://c:2380"]])
 
-    private static func member(_ stage: BootstrapStage?, of cluster: UInt64 = cluster, leads: Bool = false)
+    /// The decisions see only answers whose sender has been checked.
+    private static let sender = JoinIdentity(name: "", token: "token", peerURLs: [])
+    private static let empty = JoinStatus(sender: sender)
+
+    private static func member(_ stage: BootstrapStage, of cluster: UInt64 = cluster, leads: Bool = false)
         -> JoinStatus
     {
-        JoinStatus(cluster: cluster, isLeader: leads, stage: stage)
+        JoinStatus(sender: Self.sender, cluster: cluster, isLeader: leads, stage: stage)
     }
 
     private static func answers(_ b: JoinStatus?, _ c: JoinStatus?) -> [InitialMembers.Answer] {
@@ -29,20 +34,15 @@ import Testing
         return AutoBootstrap(listed: listed, timeout: .zero).decide(local, answers(b, c))
     }
 
-    /// Silence, an empty member, and a member of this or another cluster in each stage, or of 1.1.
+    /// Silence, an empty member, and a member of this or another cluster in each stage.
     private static var allStatuses: [JoinStatus?] {
-        var statuses: [JoinStatus?] = [nil, JoinStatus()]
-        for stage in [BootstrapStage.provisional, .confirmed, .established, nil] {
+        var statuses: [JoinStatus?] = [nil, Self.empty]
+        for stage in [BootstrapStage.provisional, .confirmed, .established] {
             for id in cluster - 1...cluster + 1 {
                 statuses += [member(stage, of: id), member(stage, of: id, leads: true)]
             }
         }
         return statuses
-    }
-
-    @Test func voterOfReleaseOnePointOneEndsTheFounding() {
-        #expect(Self.decide(.provisional, voters: ["a", "b"], Self.member(nil), nil) == .advance(to: .established))
-        #expect(Self.decide(.provisional, voters: ["a"], Self.member(nil), nil) != .advance(to: .established))
     }
 
     @Test func onlyARecordOfThisVeryIDInItsOwnClusterConfirmsARemoval() {
@@ -52,10 +52,15 @@ import Testing
             -> Bool
         {
             let removal = JoinStatus.Removal(member: member, sender: sender, importID: importID)
-            return JoinStatus(cluster: cluster, isLeader: true, removal: removal).confirmsRemoval(of: own) { $0 == 3 }
+            return JoinStatus(sender: Self.sender, cluster: cluster, isLeader: true, removal: removal).confirmsRemoval(
+                of: own
+            ) { $0 == 3 }
         }
         #expect(confirms() && confirms(importID: 0))
-        #expect(!JoinStatus(cluster: Self.cluster, isLeader: true).confirmsRemoval(of: own) { _ in false })
+        #expect(
+            !JoinStatus(sender: Self.sender, cluster: Self.cluster, isLeader: true).confirmsRemoval(of: own) { _ in
+                false
+            })
         #expect(!confirms(member: 8) && !confirms(importID: 2) && !confirms(cluster: 6) && !confirms(cluster: nil))
         #expect(!confirms(sender: 3), "a removed member that was forced has recorded all others as removed")
     }
@@ -71,10 +76,7 @@ import Testing
     }
 
     @Test func firstMemberIsEstablishedOnlyWhenAllVoteAndNoneCanGiveUp() {
-        // No other member of the cluster admits clients yet, as one of 1.1 would.
-        let statuses = Self.allStatuses.filter {
-            $0?.stage != .established && ($0?.stage != nil || $0?.cluster != Self.cluster)
-        }
+        let statuses = Self.allStatuses.filter { $0?.stage != .established }
         for b in statuses {
             for c in statuses {
                 let isSafe = [b, c].allSatisfy { $0?.cluster == Self.cluster && $0?.stage != .provisional }
@@ -88,10 +90,11 @@ import Testing
 
     @Test func lostQuorumNeedsTheWordOfEveryListedMember() {
         let givesUp = { (c: JoinStatus?) in
-            if case .giveUp = Self.decide(.provisional, voters: ["b"], JoinStatus(), c) { true } else { false }
+            if case .giveUp = Self.decide(.provisional, voters: ["b"], Self.empty, c) { true } else { false }
         }
-        #expect(givesUp(JoinStatus()) && givesUp(Self.member(.provisional)))
-        #expect(!givesUp(nil) && !givesUp(Self.member(nil)) && !givesUp(Self.member(.provisional, leads: true)))
+        #expect(givesUp(Self.empty) && givesUp(Self.member(.provisional)))
+        #expect(
+            !givesUp(nil) && !givesUp(Self.member(.established)) && !givesUp(Self.member(.provisional, leads: true)))
     }
 
     @Test func exactlyOneOfTwoFoundingsWithLeadersGoesOn() {
@@ -107,7 +110,8 @@ import Testing
     @Test func removedMemberReturnsOnlyOnTheWordOfItsLeader() {
         let removed = RemovedMember(listed: Self.listed, cluster: Self.cluster, id: 1)
         let follower = JoinStatus(
-            cluster: Self.cluster, unreachable: [RunningCluster.Member(id: 2, peerURLs: ["http://A:2380"])])
+            sender: Self.sender, cluster: Self.cluster,
+            unreachable: [RunningCluster.Member(id: 2, peerURLs: ["http://A:2380"])])
         var leader = follower
         leader.isLeader = true
         var foreignLeader = leader
@@ -122,7 +126,12 @@ import Testing
         #expect(removed.decide(Self.answers(leader, nil)) == .stayOut, "it is not its own successor")
     }
 
-    @Test func memberOfAnOlderReleaseIsBelieved() {
-        #expect(Self.listed.mismatch(of: Self.member(nil), askedAs: "b") == nil)
+    @Test func answerWithoutItsSenderIsNotBelieved() throws {
+        let fields = #""cluster":5,"isLeader":true,"initialCluster":[],"restores":false"#
+        let sender = #""sender":{"name":"b","token":"token","peerURLs":["http://b:2380"]}"#
+        #expect((try? CheckedJSON.decode(JoinStatus.self, from: Array("{\(fields)}".utf8))) == nil)
+        let status = try CheckedJSON.decode(JoinStatus.self, from: Array("{\(sender),\(fields)}".utf8))
+        #expect(Self.listed.mismatch(of: status, askedAs: "b") == nil)
+        #expect(Self.listed.mismatch(of: status, askedAs: "c") == "a member named b")
     }
 }

@@ -18,14 +18,13 @@ struct EarlyCommitSimulationTests {
         }
     }
 
-    @Test func earlyCommitsAreSafeWithUpgradesRollbacksAndSlowDisks() {
-        var missing: Set = ["early commits", "starts as release 1.1"]
+    @Test func earlyCommitsAreSafeWithRestartsAndSlowDisks() {
+        var missing: Set = ["early commits"]
         for seed in UInt64(1)...8 where Soak.isEnabled || !missing.isEmpty {
             var settings = SimulationSettings(faults: [.crash, .shutdown, .shutdown, .lateLeader])
             settings.safetyPhase = 20_000_000
             settings.faultPause = 2_000_000...4_000_000
             settings.fsync = 200...400_000
-            settings.olderReleasePercent = 20
             settings.indexReaders = 2
             let outcome = World.run(seed: seed, settings: settings)
             #expect(outcome.violation == nil, "seed \(seed)")

@@ -68,8 +68,4 @@ struct RoundTripTests {
     @Test func requestsToAFollowerOfFiveVotersTakeTwoRoundTrips() throws {
         try SteadyCluster.run(voters: 5) { expectDelays(in: $0, followerWrites: 4, followerReads: 4) }
     }
-
-    @Test func besideAnOlderMemberOnlyWritesToAFollowerTakeTwoRoundTrips() throws {
-        try SteadyCluster.run(rollsBack: true) { expectDelays(in: $0, followerWrites: 4, followerReads: 2) }
-    }
 }

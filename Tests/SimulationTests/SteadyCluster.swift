@@ -17,8 +17,7 @@ struct SteadyCluster {
     let follower: SimulatedMember
     let otherFollower: SimulatedHost
 
-    /// - Parameter rollsBack: Whether `otherFollower` is restarted as release 1.1 first.
-    static func run(voters: Int = 3, rollsBack: Bool = false, _ body: (SteadyCluster) -> Void) throws {
+    static func run(voters: Int = 3, _ body: (SteadyCluster) -> Void) throws {
         var settings = SimulationSettings()
         settings.members = voters
         settings.networkDelay = messageDelay...messageDelay
@@ -29,12 +28,6 @@ struct SteadyCluster {
             let leader = try #require(world.leader)
             let others = world.hosts.filter { $0.id != leader.id }
             let follower = try #require(others[0].member)
-            if rollsBack {
-                world.terminate(others[1].id)
-                others[1].commitsEarly = false
-                world.restart(others[1].id, after: 100_000)
-                world.advance(by: 1_000_000)
-            }
             let cluster = SteadyCluster(world: world, leader: leader, follower: follower, otherFollower: others[1])
             cluster.write(.grant(lease: lease, seconds: 60))
             body(cluster)

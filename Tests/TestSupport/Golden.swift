@@ -16,12 +16,16 @@ package enum Golden {
         }
     }()
 
+    /// The releases that have every table. Of the earlier ones only the stored files are kept, with their contents and
+    /// migrations, because all their other facts are also those of 1.3.
+    package static let completeReleases: [String] = releases.filter { !["1.0", "1.1", "1.2"].contains($0) }
+
     /// The release that `tools/generate/golden` is adding.
     private static let newRelease = getenv("ETCLITE_NEW_GOLDEN").map { String(cString: $0) }
 
     /// Returns the facts of the table `name` that a release has and `current` lacks. Records the table of a new
     /// release.
-    package static func brokenFacts(_ name: String, _ current: Table, in releases: [String] = releases) throws
+    package static func brokenFacts(_ name: String, _ current: Table, in releases: [String] = completeReleases) throws
         -> [String]
     {
         if let newRelease, releases.contains(newRelease), !Files.exists(path(name, newRelease)) {
@@ -37,7 +41,7 @@ package enum Golden {
 
     /// Returns the subjects of `current` that no release has.
     package static func unrecorded(_ name: String, _ current: Table) throws -> [String] {
-        Set(current.keys).subtracting(try releases.flatMap { try table(name, of: $0).keys }).sorted()
+        Set(current.keys).subtracting(try completeReleases.flatMap { try table(name, of: $0).keys }).sorted()
     }
 
     package static func table(_ name: String, of release: String) throws -> Table {

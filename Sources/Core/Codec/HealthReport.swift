@@ -17,7 +17,7 @@ package struct HealthReport: Equatable, Sendable {
     /// The time for which the sender has known of a committed entry that it has not applied.
     package var lagMilliseconds: UInt32 = 0
     /// The size of the largest store that the sender's disk allows, in bytes; 0 if it is unknown. It travels in the
-    /// place of the message's term, which 1.0 sets to 0 and does not read.
+    /// place of the message's term.
     package var capacityBytes: UInt64 = 0
 
     package init() {}

@@ -50,7 +50,7 @@ package struct ArchiverStatus: Equatable, Sendable {
     package var destinations: [Destination] = []
     /// Whether `--initial-restore` names the remote; nil without one.
     package var isReturnEnabled: Bool?
-    /// Nil unless `isReturnEnabled`, and while a member whose flags may decide is down or runs 1.2.
+    /// Nil unless `isReturnEnabled`, and while a member whose flags may decide is down.
     package var flagsOutlook: FlagsOutlook?
     /// The reason why a `forget` cannot remove the history yet, for an operator.
     package var forgettingObstacle: String?

@@ -14,20 +14,28 @@ package enum FormatVersion {
 
 /// The program that a member runs, as its handshake describes it.
 package struct MemberProgram: Equatable, Sendable {
-    /// The etclite release, only for display.
+    /// The etclite release, such as `1.3.0`.
     package var release: String
     /// The etcd release that it follows, such as `3.7.1`.
     package var etcdVersion: String
     package var latestFormat: Int
-    /// Whether it knows the messages for early commits, as all releases from 1.2 on do.
-    package var commitsEarly: Bool
 
-    package init(
-        release: String = "", etcdVersion: String, latestFormat: Int = FormatVersion.latest, commitsEarly: Bool = true
-    ) {
+    /// The oldest release that may run beside this one, which is the previous one. See docs/stability.md.
+    package static let oldestPeer: (major: Int, minor: Int) = (1, 3)
+
+    package init(release: String = "", etcdVersion: String, latestFormat: Int = FormatVersion.latest) {
         self.release = release
         self.etcdVersion = etcdVersion
         self.latestFormat = latestFormat
-        self.commitsEarly = commitsEarly
+    }
+
+    /// Whether `release` is before `oldestPeer`. Only its first two numbers count, so a release candidate is as good as
+    /// its release. Every old release names itself with them, so a name without them is not too old.
+    package var isTooOldAsPeer: Bool {
+        let parts: [Substring] = release.split(separator: ".")
+        guard parts.count >= 2, let major = Int(parts[0]), let minor = Int(parts[1].prefix(while: \.isNumber)) else {
+            return false
+        }
+        return (major, minor) < Self.oldestPeer
     }
 }

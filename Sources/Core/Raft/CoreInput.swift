@@ -15,8 +15,6 @@ package enum CoreInput: Sendable {
     /// Like `readRequested`, but only confirms that this member leads, and fails if it does not. `confirmedBy` is the
     /// peer whose request, sent in the current term, is the reason for the check; otherwise `.none`.
     case leadershipCheckRequested(context: UInt64, confirmedBy: MemberID)
-    /// The peers whose latest handshake says that they know `Message.Body.announcement`. At first there are none.
-    case earlyCommitPeers(Set<MemberID>)
     /// The connection to this member was lost, along with the messages in flight on it.
     case linkLost(MemberID)
     /// The caller did not send this member the entries from this index on, because too many bytes are in flight or the

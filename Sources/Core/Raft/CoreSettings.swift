@@ -16,6 +16,9 @@ package struct CoreSettings: Hashable, Sendable {
     package var checkQuorum: Bool
     /// Whether a new process campaigns after a heartbeat interval or two instead of an election timeout.
     package var campaignsEarlyAtStart = true
+    /// Whether a leader announces its durable index for early commits. Only tests turn it off, because reads that wait
+    /// for announced entries would hide a fault in the confirmation of reads.
+    package var announces: Bool = true
 
     package init(
         heartbeatMilliseconds: UInt64 = 100, electionMilliseconds: UInt64 = 1000, maxEntriesPerMessage: Int = 512,

@@ -35,7 +35,7 @@ package struct Message: Hashable, Sendable {
         case heartbeat(round: UInt64, commit: Index)
         case heartbeatReply(round: UInt64)
         /// The leader's log is durable up to this index, so the receiver may commit those entries once it has synced
-        /// them. A `round` other than 0 asks for a reply. Members of 1.1 do not know this message.
+        /// them. A `round` other than 0 asks for a reply.
         case announcement(round: UInt64, durable: Index)
         /// The sender's log was durable only up to this index in that round of heartbeats.
         case announcementReply(round: UInt64, durable: Index)

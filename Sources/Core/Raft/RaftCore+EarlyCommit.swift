@@ -33,7 +33,7 @@ extension RaftCore {
     private var mayAnnounce: Bool {
         committed >= max(firstIndexOfTerm, announcements.barrier) && configurations.count == 1
             && configuration.voters.count == 3 && configuration.voters.contains(id)
-            && peers.allSatisfy { earlyCommitPeers.contains($0.id) && (!$0.isVoter || keepsUp($0)) }
+            && peers.allSatisfy { !$0.isVoter || keepsUp($0) } && settings.announces
     }
 
     /// Whether the peer could commit an announced entry soon. If the other follower died, reads would wait for that.
@@ -48,7 +48,7 @@ extension RaftCore {
     }
 
     func sendAnnouncement(round: UInt64, into output: inout CoreOutput) {
-        for peer in peers where mayCommitEarly(peer) && earlyCommitPeers.contains(peer.id) {
+        for peer in peers where mayCommitEarly(peer) {
             send(.announcement(round: round, durable: announcements.index), to: peer.id, into: &output)
         }
     }

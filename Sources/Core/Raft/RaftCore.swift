@@ -83,8 +83,6 @@ package struct RaftCore: Sendable {
     var heartbeatDeadline: UInt64 = 0
     var round: UInt64 = 0
     var announcements = Announcements()
-    /// See `CoreInput.earlyCommitPeers`.
-    var earlyCommitPeers: Set<MemberID> = []
     var transfer: LeadershipTransfer?
     /// The last target of a transfer caused by lack of disk space, or `.none` if there was none since space was last
     /// available.
@@ -184,7 +182,6 @@ package struct RaftCore: Sendable {
         case .held(let member, let index): holdAppends(member, from: index)
         case .sent(let member, let previous, let end):
             handleHeldSent(to: member, after: previous, upTo: end, into: &output)
-        case .earlyCommitPeers(let members): earlyCommitPeers = members
         case .linkLost(let member): handleLinkLost(to: member, into: &output)
         case .memberDown(let member): handleMemberDown(member, into: &output)
         case .disk(let space): updateDiskSpace(space, into: &output)

@@ -36,8 +36,6 @@ package enum ReplicaEvent: Sendable {
     case readsAbandoned([UInt64])
     /// The result of a `fetch`: the payloads of the append's first entries, or nil if the log does not contain them.
     case fetched(Message, [EntryPayload]?)
-    /// See `CoreInput.earlyCommitPeers`.
-    case earlyCommitPeers(Set<MemberID>)
     /// The connection to this member was lost, possibly along with the messages in flight on it.
     case linkLost(MemberID)
     /// The member's process is down.

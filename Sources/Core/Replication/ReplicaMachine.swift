@@ -100,7 +100,6 @@ package struct ReplicaMachine: Sendable {
             reads.abandon(numbers)
             leadershipChecks.abandon(numbers)
         case .fetched(let message, let payloads): handleFetched(message, payloads, into: &effects)
-        case .earlyCommitPeers(let members): step(.earlyCommitPeers(members), into: &effects)
         case .linkLost(let member): handlePeerLoss(member, .linkLost(member), into: &effects)
         case .memberDown(let member): handlePeerLoss(member, .memberDown(member), into: &effects)
         case .disk(let space):

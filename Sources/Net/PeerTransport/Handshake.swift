@@ -47,7 +47,7 @@ package struct Handshake: Equatable, Sendable {
     package var from: MemberID
     package var to: MemberID
     package var program: MemberProgram
-    /// See `PeerIdentity.importID`. It is omitted if it is 0 and no field follows.
+    /// See `PeerIdentity.importID`.
     package var importID: UInt64
 
     package init(_ purpose: Purpose, from identity: PeerIdentity, to member: MemberID) {
@@ -68,8 +68,9 @@ package struct Handshake: Equatable, Sendable {
         writer.write(PeerText.bytes(program.etcdVersion))
         writer.write(PeerText.bytes(program.release))
         writer.writeVarint(UInt64(program.latestFormat))
-        if importID != 0 || program.commitsEarly { writer.write(importID) }
-        if program.commitsEarly { writer.write(UInt8(1)) }
+        writer.write(importID)
+        // Without this byte, a leader of 1.3 would announce no early commits.
+        writer.write(UInt8(1))
     }
 
     /// Fails for malformed input. Fields that a newer version appends are ignored.
@@ -84,9 +85,9 @@ package struct Handshake: Equatable, Sendable {
         self.cluster = ClusterID(cluster)
         self.from = MemberID(from)
         self.to = MemberID(to)
+        // The handshake of the oldest releases may end here, and they must still be told why they are rejected.
         importID = reader.readWord() ?? 0
-        program = MemberProgram(
-            release: release, etcdVersion: etcdVersion, latestFormat: format, commitsEarly: reader.readByte() == 1)
+        program = MemberProgram(release: release, etcdVersion: etcdVersion, latestFormat: format)
     }
 }
 

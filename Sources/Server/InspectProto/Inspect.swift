@@ -49,7 +49,7 @@ package enum Inspect {
         /// The length of a traffic sample.
         package var milliseconds: Int?
         package var format: Int?
-        /// Whether the client reads `PackedChanges`. Release 1.0.0 neither reads nor sends them.
+        /// Must be true in a request for changes. Otherwise a member of 1.3 does not send `PackedChanges`.
         package var acceptsPacked: Bool?
         /// As in `ChangeFilter`. `excluded` has v3 prefixes or v2 directories.
         private var actions: [ChangeAction]?
@@ -81,8 +81,7 @@ package enum Inspect {
             index.map(Moment.index) ?? revision.map(Moment.revision) ?? time.map(Moment.time)
         }
 
-        /// The client must still apply the filter: a member of 1.0.0 ignores it, and one with too many terms is not
-        /// sent.
+        /// The client must still apply the filter: one with too many terms is not sent.
         package mutating func setFilter(_ filter: ChangeFilter, in space: KeySpace) {
             let prefixes = filter.excluded.filter { $0.space == space }.map { Data($0.range.start) }
             guard filter.actions.count + filter.users.count + prefixes.count <= Self.maxFilterTerms else { return }
@@ -209,18 +208,18 @@ package enum Inspect {
 
     /// A page of changes, in the order in which they happened. It may be empty although more follow.
     package struct Changes: Codable, Sendable {
-        /// Empty if the page has `PackedChanges` instead.
-        private var changes: [Change]
-        private var packed: Data?
+        /// Always empty. A client of 1.3 rejects a page without it.
+        private var changes: [Change] = []
+        /// `PackedChanges`.
+        private var packed: Data
         /// The `after` and `skip` of the next page. `after` equals the request's `upTo` on the last page.
         package var after: UInt64
         package var skip: Int
         /// Whether the selection includes keys, existing or not, that the caller may not read.
         package var isFiltered: Bool
 
-        package init(_ changes: [KeyChange], after: UInt64, skip: Int, isFiltered: Bool, isPacked: Bool) {
-            self.changes = isPacked ? [] : changes.map(Change.init)
-            packed = isPacked ? Data(PackedChanges.encode(changes)) : nil
+        package init(_ changes: [KeyChange], after: UInt64, skip: Int, isFiltered: Bool) {
+            packed = Data(PackedChanges.encode(changes))
             self.after = after
             self.skip = skip
             self.isFiltered = isFiltered
@@ -228,8 +227,7 @@ package enum Inspect {
 
         /// Nil if they are malformed.
         package func keyChanges(in space: KeySpace) -> [KeyChange]? {
-            guard let packed else { return changes.map { $0.change(in: space) } }
-            return PackedChanges.decode(Array(packed), in: space)
+            PackedChanges.decode(Array(packed), in: space)
         }
     }
 

@@ -131,7 +131,7 @@ extension SimulationSettings {
             // These need a replaced leader that still answers reads: it neither steps down nor waits for entries that
             // it has announced.
             core = CoreSettings(heartbeatMilliseconds: 50, electionMilliseconds: 250, checkQuorum: false)
-            olderReleasePercent = 100
+            core.announces = false
             networkDelay = 10_000...20_000
             faults = [.lateLeader]
             faultPause = 3_000_000...4_000_000

@@ -7,8 +7,6 @@ package struct SimulationSettings: Sendable {
     package var members = 3
     /// Whether a learner joins at the start, and stays one until the calm phase. Never drawn from the seed.
     package var keepsLearner = false
-    /// The share of processes that negotiate like release 1.1, and so neither send nor accept announcements.
-    package var olderReleasePercent = 0.0
     package var core = CoreSettings()
     /// In microseconds, like all durations here unless stated otherwise.
     package var networkDelay: ClosedRange<UInt64> = 100...2_000
@@ -157,7 +155,6 @@ package struct SimulationSettings: Sendable {
         // Without these two, a sick member can disrupt the others.
         if core.preVote, core.checkQuorum { lastingFaults = Array(random.shuffled(LastingFault.allCases).prefix(2)) }
         indexReaders = random.pick([0, 1, 1])
-        if random.happens(20) { olderReleasePercent = 30 }
         archiveStorage = random.pick([.directory, .directory, .directory, .bucket, .bucket, .writeOnceBucket])
         history = history.map(archiveStorage.applied)
     }

@@ -1,4 +1,6 @@
 import Foundation
+import History
+import InspectProto
 import Testing
 
 @Suite("The filters and the brief form of history", .blocking)
@@ -39,16 +41,18 @@ struct HistoryFilterTests {
         for (filter, count) in [
             (#""users":[]"#, 3), (#""users":["eA=="]"#, 0), (#""actions":[9]"#, 2), (#""excluded":["L2E="]"#, 1),
         ] {
-            let body = #"{"key":"AA==","rangeEnd":"AA==","after":0,"upTo":\#(try store.index()),\#(filter)}"#
+            let body =
+                #"{"key":"AA==","rangeEnd":"AA==","after":0,"upTo":\#(try store.index()),"acceptsPacked":true,\#(filter)}"#
             let page = try Run(
                 "curl", ["-sS", "http://127.0.0.1:\(store.server.port)/etclite/inspect/v3/changes", "-d", body]
             )
             .text
-            #expect(page.ranges(of: #""key":"#).count == count, "\(page)")
+            let changes: Inspect.Changes? = Inspect.decode(page.utf8)
+            #expect(changes?.keyChanges(in: .v3)?.count == count, "\(page)")
         }
     }
 
-    /// The longer filter is not sent, so the client gets all changes, as from a member of 1.0.0.
+    /// The longer filter is not sent, so the client gets all changes.
     @Test(arguments: [39, 100]) func longFilterExcludesAV2DirectoryButNotItsNamesake(more: Int) throws {
         let store = try RevertFixture()
         for key in ["/app/k", "/apple"] { try store.v2.put(key, "1") }

@@ -103,8 +103,10 @@ struct LiveHistoryTests {
         _ = try member.v3.put("k", "v")
         let max = UInt64.max
         for (query, body) in [
-            ("changes", #"{"after":\#(max),"upTo":\#(max)}"#), ("changes", #"{"after":0,"upTo":1,"skip":-1}"#),
-            ("changes", #"{"after":2,"upTo":1}"#), ("differences", #"{"after":0,"upTo":\#(max)}"#), ("position", "{}"),
+            ("changes", #"{"after":\#(max),"upTo":\#(max),"acceptsPacked":true}"#),
+            ("changes", #"{"after":0,"upTo":1,"skip":-1,"acceptsPacked":true}"#),
+            ("changes", #"{"after":2,"upTo":1,"acceptsPacked":true}"#), ("changes", #"{"after":0,"upTo":1}"#),
+            ("differences", #"{"after":0,"upTo":\#(max)}"#), ("position", "{}"),
             ("position", #"{"index":\#(max)}"#), ("status", String(repeating: "[", count: 100_000)),
         ] {
             #expect(
@@ -112,7 +114,7 @@ struct LiveHistoryTests {
                 "\(body.prefix(60))")
         }
         let extremes =
-            #"{"key":"aw==","after":0,"upTo":\#(try member.index()),"skip":\#(Int.max),"limit":\#(Int.min),"depth":-1}"#
+            #"{"key":"aw==","after":0,"upTo":\#(try member.index()),"skip":\#(Int.max),"limit":\#(Int.min),"depth":-1,"acceptsPacked":true}"#
         for query in ["changes", "differences", "usage"] {
             #expect(try member.v2.request("POST", "/etclite/inspect/v3/" + query, json: extremes).status == 200)
         }

@@ -134,12 +134,21 @@ struct ChartTests {
         #expect(text.contains(#""app.kubernetes.io/name":"etclite"}},"topologyKey":"zone"}"#))
     }
 
-    /// As after `helm upgrade --reuse-values` from 1.1.0.
-    @Test func missingValuesGetTheDefaults() throws {
+    /// As after `helm upgrade --reuse-values` from a chart that lacked the value.
+    @Test(arguments: [
+        "auth", "auth.passwordKey", "archive.job", "archive.job.schedule", "archive.job.verifyLast", "serviceAccount",
+    ])
+    func missingValueIsRejectedByName(name: String) throws {
+        let run = try helm(["template"], values: [name + "=null"])
+        let last = try #require(name.components(separatedBy: ".").last)
+        #expect(!run.succeeded && run.text.contains("schema") && run.text.contains(last), "\(run.text)")
+    }
+
+    @Test func optionalValuesMayBeNull() throws {
         let values = Self.bucket + ["tls.existingSecret=mine"]
         let names = [
-            "fullnameOverride", "auth", "archive.job", "extraEnv", "extraEnvFrom", "extraVolumes", "extraVolumeMounts",
-            "podLabels", "podAnnotations", "serviceAccount", "fixedUserID", "podSecurityContext",
+            "fullnameOverride", "extraEnv", "extraEnvFrom", "extraVolumes", "extraVolumeMounts",
+            "podLabels", "podAnnotations", "fixedUserID", "podSecurityContext",
             "containerSecurityContext", "priorityClassName", "topologySpreadConstraints",
         ]
         #expect(try render(values + names.map { $0 + "=null" }) == render(values))

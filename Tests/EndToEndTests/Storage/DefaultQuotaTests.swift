@@ -4,7 +4,7 @@ import Testing
 
 @Suite("At the default quota", .blocking)
 struct DefaultQuotaTests {
-    private static let warning = "keeps the quota of release 1.1"
+    private static let warning = "is exempt from the default quota"
     private static let valueBytes = 300_000
 
     /// Puts a new key with a value that does not compress.

@@ -1,5 +1,4 @@
 import Foundation
-import SQLite
 import Testing
 
 @Suite("The Raft log in a separate directory", .blocking)
@@ -93,20 +92,6 @@ struct WALDirectoryTests {
         defer { close(stranger) }
         try #require(flock(stranger, mode | LOCK_NB) == 0)
         try run(data, wal, expecting: ["/a"], writing: "/b")
-    }
-
-    @Test("A member and one of 1.1, which locks only the directory, exclude each other")
-    func earlierReleaseIsExcluded() throws {
-        let server = try Server(data, flags: flags(wal))
-        let earlier = open(wal, O_RDONLY | O_CLOEXEC)
-        defer { close(earlier) }
-        #expect(flock(earlier, LOCK_EX | LOCK_NB) != 0)
-        server.kill()
-        try #require(flock(earlier, LOCK_EX | LOCK_NB) == 0)
-        let log = try Connection(wal + "/log.db", as: .reader)
-        defer { log.close() }
-        _ = try log.integer("SELECT count(*) FROM log")
-        try expectRejection(data, wal, "is in use")
     }
 
     @Test("The WAL of an etcd stops a new member, and is left alone by an existing one")

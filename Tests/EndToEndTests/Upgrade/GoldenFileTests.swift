@@ -86,7 +86,7 @@ struct GoldenFileTests {
     }
 
     @Test(arguments: Golden.releases)
-    func releasedSnapshotAndMarkersAreUnderstood(release: String) throws {
+    func releasedSnapshotIsUnderstood(release: String) throws {
         let files = try GoldenFiles(of: release)
         defer { withExtendedLifetime(files) {} }
         let backup = try BackupFile.verify(files.directory("backup.db"))
@@ -95,8 +95,11 @@ struct GoldenFileTests {
         let clean = DataDirectory(path: files.directory("clean"))
         #expect(PeerAddresses(in: clean).read() == ["http://127.0.0.1:1"] && !clean.holdsEtcdFiles)
         #expect((1..<snapshot.applied.index.value).contains(clean.forgottenEntry))
+    }
+
+    @Test func releasedMarkersAreUnderstood() throws {
         let markers = Set(MarkerFile.allCases.map { $0.path(in: DataDirectory(path: ".")) })
-        #expect(try Golden.brokenFacts("markers", ["empty files": markers], in: [release]) == [])
+        #expect(try Golden.brokenFacts("markers", ["empty files": markers]) == [])
     }
 
     @Test func releasedMigrationsAreUnchanged() throws {
@@ -108,7 +111,7 @@ struct GoldenFileTests {
                 "CRC32C \(checksum.value)", "format \(migration.format)",
             ]
         }
-        #expect(try Golden.brokenFacts("migrations", table) == [])
+        #expect(try Golden.brokenFacts("migrations", table, in: Golden.releases) == [])
         #expect(try Golden.unrecorded("migrations", table) == [], "run tools/generate/golden")
     }
 

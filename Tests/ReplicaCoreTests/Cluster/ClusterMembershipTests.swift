@@ -99,6 +99,27 @@ struct ClusterMembershipTests {
         #expect(oldest == ClusterVersion(major: 3, minor: 2))
     }
 
+    /// Also in a format that the peer lacks, where `senderTooOld` would end its process.
+    @Test(arguments: ["1.0.0-rc.2", "1.0.0", "1.1.0", "1.2.0", "1.2.17", "1.2-dev", "0.9.0"], [1, 2])
+    func releaseBeforeThePreviousOneIsToldWhichToGoThrough(release: String, format: Int) {
+        var membership = membership([member(one), member(two)])
+        membership.format = format
+        let program = MemberProgram(release: release, etcdVersion: "3.7.1", latestFormat: 1)
+        let rejection = membership.checkHandshake(of: two, running: program)
+        #expect(rejection?.reason == .incompatibleVersion && membership.programs.isEmpty)
+        #expect(rejection?.text.hasPrefix("etclite \(release) cannot run beside") == true)
+        #expect(rejection?.text.split(separator: " ").contains("1.3") == true)
+    }
+
+    @Test(arguments: [
+        "1.3.0", "1.3.0-rc.1", "1.4.0", "1.10.0", "2.0.0", "", "next", "1", "1.", "1.99999999999999999999",
+    ])
+    func anyOtherReleaseIsAccepted(release: String) {
+        var membership = membership([member(one), member(two)])
+        #expect(
+            membership.checkHandshake(of: two, running: MemberProgram(release: release, etcdVersion: "3.7.1")) == nil)
+    }
+
     @Test func peerThatLacksTheFormatIsDisconnectedAndRejectedUntilItIsUpgraded() {
         var membership = membership([member(one), member(two)])
         func rejection(_ latest: Int) -> HandshakeRejection.Reason? {

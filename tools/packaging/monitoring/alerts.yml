@@ -144,7 +144,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A certificate or a CA expires within two weeks. Replace its file.
-          runbook_url: '{{ $externalLabels.runbook_base }}docs/operations.md#rotate-certificates'
+          runbook_url: '{{ $externalLabels.runbook_base }}docs/securing.md#rotate-certificates'
       - alert: EtcliteAuthenticationOff
         expr: max by (job) (etclite_root_password_unused) == 1
         for: 5m
@@ -210,7 +210,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The cluster changes, but the member has no recent backup or base snapshot. Take a backup.
-          runbook_url: '{{ $externalLabels.runbook_base }}docs/operations.md#back-up'
+          runbook_url: '{{ $externalLabels.runbook_base }}docs/backup.md#back-up'
       - alert: EtcliteHistoryShort
         expr: etclite_history_limited_by_size == 1
         for: 2h

@@ -18,10 +18,10 @@ struct ArchiveReading {
         return sampled == 0 && hasEntries && self["newest_index"] ?? 0 < member.applied ? 1 : sampled
     }
     var newestEntryAge: Double { self["newest_entry_age_seconds"] ?? .infinity }
-    /// The result of the member's last listing. Release 1.2 reports that only for a remote, and as an obstacle to a return.
+    /// The result of the member's last listing.
     var outlook: RestoreOutlook? {
         let own = member.metrics.samples("etclite_archive_restore_blocked").first { $0["destination"] == destination }
-        return (own?["reason"] ?? (destination == "remote" ? member.returnOutlook : nil)).flatMap(RestoreOutlook.init)
+        return own.flatMap { RestoreOutlook(rawValue: $0["reason"]) }
     }
     /// The metric follows what the member has delivered, and a listing may show that some of it is gone or out of reach.
     var isRestorable: Bool { self["restorable"] == 1 && ![.empty, .gap, .coldStorage].contains(outlook) }
@@ -33,9 +33,6 @@ struct ArchiveReading {
     }
     /// False during the first interval of a new archive.
     var hasEntries: Bool { self["newest_index"] ?? 0 > 0 }
-
-    /// Release 1.1 counts its failures, but does not say when the last one was. If writes wait, it may still be failing.
-    var mayBeFailing: Bool { self["failure_age_seconds"] == nil && self["failures_total"] ?? 0 > 0 && lag > 0 }
 
     func problems(name: String) -> [Problem] {
         var found: [Problem] = []
@@ -72,7 +69,7 @@ extension MemberReading {
     /// Whether `--initial-restore` names the remote archive, from which the cluster then returns by itself.
     var isReturnEnabled: Bool { metrics["etclite_archive_return_enabled"] == 1 }
 
-    /// Whether the member has compared the flags that a return depends on. Release 1.2 does not.
+    /// Whether the member has compared the flags that a return depends on.
     var hasCheckedFlags: Bool { metrics["etclite_archive_return_checked"] == 1 }
 
     /// `none`, or the reason that would block that return. Nil until the member has checked the archive.

@@ -55,7 +55,7 @@ extension ClusterHealth {
         }
         guard enabled.contains(where: { $0.returnOutlook != nil }) else { return (nil, "not known") }
         guard isChecked else {
-            return (nil, "not known, because a member that is down or runs 1.2 cannot tell its flags")
+            return (nil, "not known, because a member that is down cannot tell its flags")
         }
         return (true, "yes, as far as the last listing of the archive shows")
     }
@@ -83,6 +83,11 @@ extension ClusterHealth {
         }
         if readings.isEmpty, hasStartingMember {
             sections.append(["If the member waits for a remote archive, see " + Problem.Alert.returnBlocked.runbook])
+        }
+        if let format = finalizableFormat {
+            sections.append([
+                "All members support format \(format). To switch to it, which rules out a rollback, run: etclitectl upgrade finalize"
+            ])
         }
         sections.append([backupLine])
         return sections.filter { !$0.isEmpty }.map { $0.joined(separator: "\n") }.joined(separator: "\n\n")

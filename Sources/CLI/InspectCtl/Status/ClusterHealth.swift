@@ -164,11 +164,7 @@ struct ClusterHealth {
         }
         for problem in reading.problems(name: name) { add(problem) }
         for archive in reading.archives {
-            let found = archive.problems(name: name)
-            for problem in found { add(problem) }
-            if found.isEmpty, archive.mayBeFailing {
-                unseen.append("whether \(archive.flag) of \(name) still fails; its release says that only in its log")
-            }
+            for problem in archive.problems(name: name) { add(problem) }
         }
     }
 
@@ -214,6 +210,19 @@ struct ClusterHealth {
     /// True in the first seconds of a cluster that is to return from its remote archive.
     var awaitsListing: Bool {
         readings.contains(where: \.isReturnEnabled) && readings.allSatisfy { $0.returnOutlook == nil }
+    }
+
+    /// The format to which `upgrade finalize` would switch the cluster now, if any. It follows from the metrics, because
+    /// `upgrade status` needs root.
+    var finalizableFormat: Int? {
+        guard members.allSatisfy({ $0.state == .serving && missingPeers(of: $0).isEmpty }),
+            !problems.contains(where: { $0.alert == .alarm })
+        else { return nil }
+        let latest: Set<Double> = Set(readings.map { $0.metrics["etclite_format_latest"] })
+        guard latest.count == 1, let target = latest.first,
+            readings.allSatisfy({ $0.metrics["etclite_format"] < target })
+        else { return nil }
+        return Int(exactly: target)
     }
 
     var verdict: Verdict {

@@ -40,7 +40,7 @@ struct Problem: Equatable {
             case .corruptionFound: "docs/runbooks/bad-disk.md"
             case .unusedData: "docs/recovery.md#the-scrub"
             case .walPinned: "docs/runbooks/growing-wal.md"
-            case .certificateExpires: "docs/operations.md#rotate-certificates"
+            case .certificateExpires: "docs/securing.md#rotate-certificates"
             case .archiveBehind, .archiveFailing, .archiveNotRestorable, .archiveConflict:
                 "docs/runbooks/failing-archive.md"
             case .authenticationOff: "docs/securing.md"

@@ -2,7 +2,7 @@
 package struct HandshakeRejection: Equatable, Sendable {
     /// The raw values are part of the wire format; never renumber them.
     package enum Reason: UInt8, Sendable {
-        /// The protocol version is incompatible.
+        /// The protocol version or the release is incompatible. Both sides keep running.
         case incompatibleVersion = 1
         case clusterMismatch = 2
         /// The sender has been removed from the cluster and must stop.

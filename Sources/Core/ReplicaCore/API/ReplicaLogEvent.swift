@@ -73,7 +73,7 @@ package enum ReplicaLogEvent: Sendable {
     case returnedToService
     /// This member proposes the NOSPACE alarm, at a quota that the disks have set.
     case storeFillsDisks(quotaBytes: UInt64)
-    /// The store keeps the quota of release 1.1, although it can be emptied safely only up to this size.
+    /// The store is exempt from the default quota, although it can be emptied safely only up to this size.
     case storeExemptFromCap(capBytes: UInt64)
     case lagging
     case unheard

@@ -215,6 +215,14 @@ struct ClusterMembership {
         if hasRemoved(peer) {
             return HandshakeRejection(.senderRemoved, "removed member")
         }
+        // `senderTooOld` would end the peer's process, and so one upgraded member could stop all the others.
+        if program.isTooOldAsPeer {
+            let (major, minor): (Int, Int) = MemberProgram.oldestPeer
+            return HandshakeRejection(
+                .incompatibleVersion,
+                "etclite \(program.release) cannot run beside \(configuration.program.release); upgrade all members to "
+                    + "\(major).\(minor) first, or stop them all and upgrade them together")
+        }
         guard program.latestFormat >= format else {
             return HandshakeRejection(
                 .senderTooOld, "etclite \(program.release) does not support the cluster's format \(format)")
@@ -228,9 +236,6 @@ struct ClusterMembership {
     /// The peers that were rolled back while an upgrade was being finalized, and whose handshake was therefore still
     /// accepted.
     var outdatedPeers: [MemberID] { programs.filter { $0.value.latestFormat < format }.map(\.key) }
-
-    /// The peers that may be sent announcements. The handshake of each new connection decides that again.
-    var earlyCommitPeers: Set<MemberID> { Set(programs.filter(\.value.commitsEarly).keys) }
 
     private static let maxTrackedPrograms = 64
 }

@@ -57,7 +57,6 @@ package final class PeerDispatcher: ReplicaComponent {
             guard !disk.isStopping else { return }
             switch event {
             case .linkUp(let member):
-                raft.step(.earlyCommitPeers(membership.state.earlyCommitPeers))
                 startup.decideClusterVersion()
                 snapshots.endBackoff(for: member)
             case .diskSpaceAvailable(let member): snapshots.endBackoff(for: member)

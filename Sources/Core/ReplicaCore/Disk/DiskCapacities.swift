@@ -7,20 +7,20 @@ struct DiskCapacities {
     private var reports: [MemberID: (bytes: UInt64, hasCap: Bool, time: MonotonicTime)] = [:]
     private let start: MonotonicTime
 
-    /// The low bits of a report tell that its sender has a cap. Release 1.1 rejects a further flag or field, and these
+    /// The low bits of a report tell that its sender has a cap. Release 1.3 rejects a further flag or field, and these
     /// bits change the quota that it derives by less than a page.
     private static let capMark: UInt64 = 0xfff
 
     /// The number that a member reports.
     ///
-    /// - Parameter hasCap: False for a member that lets the store grow as release 1.1 does.
+    /// - Parameter hasCap: False for a member with an explicit quota or an exempt store.
     static func report(bytes: UInt64, hasCap: Bool) -> UInt64 {
         hasCap ? bytes | capMark : bytes & capMark == capMark ? bytes - 1 : bytes
     }
 
     init(at now: MonotonicTime) { start = now }
 
-    /// - Parameter capacity: 0 if it is unknown, which counts as large enough.
+    /// - Parameter capacity: 0 while the member cannot measure its disk, which counts as large enough.
     mutating func record(_ capacity: UInt64, of member: MemberID, at now: MonotonicTime) {
         reports[member] = (capacity > 0 ? capacity : .max, capacity & Self.capMark == Self.capMark, now)
     }

@@ -3,6 +3,7 @@ import Codec
 import GRPCTransport
 import HTTPTransport
 import MVCC
+import Members
 import NIOCore
 import Primitives
 import ReplicaCore
@@ -217,6 +218,10 @@ final class PrometheusHandler {
         page.writeMetric(
             "etclite_version", .gauge, [("version", configuration.productVersion, "1")],
             help: "Always 1, with the etclite version as a label.")
+        page.writeMetric(
+            "etclite_format", .gauge, status.format, help: "The cluster's format, as this member has applied it.")
+        page.writeMetric(
+            "etclite_format_latest", .gauge, FormatVersion.latest, help: "The newest format that this member supports.")
     }
 
     private func writeDisk(into page: inout ByteBuffer) {

@@ -72,9 +72,9 @@ struct InspectQuery: Sendable {
                 of: keys, where: filter, matching: request.filter(in: space),
                 from: ChangeCursor(after: after, skip: request.skip ?? 0), upTo: end, limit: limit
             ) { WallClock.monotonic > deadline }
-            return Inspect.Changes(
-                changes, after: next.after, skip: next.skip, isFiltered: filter != nil,
-                isPacked: request.acceptsPacked == true)
+            // Any other client would take the page for an empty one.
+            guard request.acceptsPacked == true else { return nil }
+            return Inspect.Changes(changes, after: next.after, skip: next.skip, isFiltered: filter != nil)
         case .differences:
             guard let after = request.after, let end = request.upTo, after <= end else { return nil }
             let page = try files.differences(of: keys, where: filter, after: after, upTo: end, limit: limit)

@@ -88,9 +88,7 @@ struct AutoBootstrap: Sendable {
     /// - Parameter answers: One for each other listed member.
     func decide(_ local: LocalState, _ answers: [InitialMembers.Answer]) -> Decision {
         let fellows = answers.filter { $0.status?.cluster == local.cluster }
-        // A member of 1.1 reports no stage. It admits clients once it votes, so the cluster may have acknowledged
-        // writes.
-        let stages = fellows.compactMap { $0.status?.stage ?? (local.voters.contains($0.name) ? .established : nil) }
+        let stages = fellows.compactMap { $0.status?.stage }
         if let furthest = stages.max(), furthest > local.stage { return .advance(to: furthest) }
         if local.stage == .provisional, let reason = reasonToGiveUp(local, answers) { return .giveUp(reason: reason) }
         let nonVoters = listed.peerURLs.keys.filter { !local.voters.contains($0) }.sorted()

@@ -51,7 +51,7 @@ struct InitialMembers: Codable, Equatable, Sendable {
     /// Describes the sender of `status` if it is not the listed member `name`. An address can lead anywhere: DNS lags,
     /// IP addresses are reused, and lines are copied from another cluster.
     func mismatch(of status: JoinStatus, askedAs name: String) -> String? {
-        guard let sender = status.sender else { return nil }
+        let sender: JoinIdentity = status.sender
         if sender.name != name { return "a member named \(sender.name)" }
         if sender.token != own.token { return "a member with another --initial-cluster-token; all need the same" }
         if Self.overlap(sender.peerURLs, peerURLs[name, default: []]) { return nil }

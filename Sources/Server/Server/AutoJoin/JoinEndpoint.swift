@@ -95,7 +95,7 @@ final class JoinEndpoint: HTTPResponder {
     private func obstacle(to join: JoinRequest, replacing lost: MemberRecord?) -> String? {
         let status = replica.status
         guard status.isLeader else { return "it is no longer the leader" }
-        guard join.token == nil || join.token == listed.own.token else {
+        guard join.token == listed.own.token else {
             return "it has another --initial-cluster-token; correct that flag, or --initial-cluster"
         }
         guard join.format >= status.format else {

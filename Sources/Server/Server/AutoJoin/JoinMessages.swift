@@ -16,16 +16,14 @@ struct JoinIdentity: Codable, Equatable, Sendable {
 /// The response to `GET /etclite/join` on the peer port. See docs/architecture/auto-join.md.
 struct JoinStatus: Codable, Equatable, Sendable {
     static let path = "/etclite/join"
-    /// A field of the request, with the caller's ID in hexadecimal. It asks whether that member was removed. Earlier
-    /// releases ignore it.
+    /// A field of the request, with the caller's ID in hexadecimal. It asks whether that member was removed.
     static let memberField = "Etclite-Member"
 
-    /// Nil from a member of 1.1.
-    var sender: JoinIdentity?
+    var sender: JoinIdentity
     /// Nil while the data directory is empty.
     var cluster: UInt64?
     var isLeader = false
-    /// Of a member with data, unless it runs 1.1: its stage, and the members to which it has no connection.
+    /// Of a member with data: its stage, and the members to which it has no connection.
     var stage: BootstrapStage?
     var unreachable: [RunningCluster.Member]?
     /// Of an empty member: its `--initial-cluster`, and the number of its request for admission, if one is in progress.
@@ -35,13 +33,13 @@ struct JoinStatus: Codable, Equatable, Sendable {
     var restores = false
     /// Of an empty member: the remote archive, if that flag names it.
     var remote: String?
-    /// Of an empty member, unless it runs 1.1: whether it has `--initial-root-password-file`.
+    /// Of an empty member: whether it has `--initial-root-password-file`.
     var hasRootPassword: Bool?
-    /// Of an empty member, from 1.3 on: whether it has set data aside that clients may have written.
+    /// Of an empty member: whether it has set data aside that clients may have written.
     var hasFormerData: Bool?
-    /// Of a member with data, from 1.3 on: the flags with which it would start if it were empty.
+    /// Of a member with data: the flags with which it would start if it were empty.
     var ifEmpty: JoinFlags?
-    /// From 1.3 on: set if the sender has a leader, and has applied the removal of the member that `memberField` names.
+    /// Set if the sender has a leader, and has applied the removal of the member that `memberField` names.
     var removal: Removal?
 
     struct Removal: Codable, Equatable, Sendable {
@@ -87,8 +85,8 @@ struct JoinRequest: Codable, Sendable {
     static let field = "Sec-Etclite-Join"
 
     let name: String
-    /// `--initial-cluster-token`; nil from a member of 1.1.
-    let token: String?
+    /// `--initial-cluster-token`.
+    let token: String
     let peerURLs: [String]
     let attempt: UInt64
     /// The latest `FormatVersion` that the joining member supports.
@@ -100,8 +98,8 @@ struct JoinGrant: Codable, Sendable {
     let cluster: UInt64
     let member: UInt64
     let members: [RunningCluster.Member]
-    /// The leader's stage, in which the new member begins; nil from a leader of 1.1, whose cluster is established.
-    let stage: BootstrapStage?
+    /// The leader's stage, in which the new member begins.
+    let stage: BootstrapStage
 }
 
 extension PeerClient {
@@ -117,7 +115,11 @@ extension PeerClient {
             if response.status == 404 { throw NoAutoJoin() }
             throw ResponseError(description: "status \(response.status)")
         }
-        return try CheckedJSON.decode(JoinStatus.self, from: response.body)
+        guard let status = try? CheckedJSON.decode(JoinStatus.self, from: response.body) else {
+            throw ResponseError(
+                description: "its answer is not understood; check that it runs this release or the previous one")
+        }
+        return status
     }
 
     func requestAdmission(_ request: JoinRequest, at url: String) async throws -> JoinGrant {

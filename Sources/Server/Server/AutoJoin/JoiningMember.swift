@@ -184,7 +184,7 @@ struct JoiningMember: Sendable {
             }
             return BootstrapCluster(
                 clusterID: grant.cluster, localID: grant.member, members: members, isJoining: true,
-                stage: grant.stage ?? .established)
+                stage: grant.stage)
         } catch {
             attempt.withLockedValue { $0 = nil }
             throw error

@@ -8,7 +8,7 @@ struct RestoreForecast: Equatable {
         enum Answer: Equatable, Sendable {
             case flags(JoinFlags)
             case noAutoJoin
-            /// It is down, or runs 1.2.
+            /// It is down, or has not told its flags yet.
             case unknown
         }
 

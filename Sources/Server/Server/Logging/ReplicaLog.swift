@@ -219,7 +219,7 @@ final class ReplicaLog: Sendable {
             storage.warning("raising the NOSPACE alarm: the disks allow a store of \(bytes) bytes; \(advice)")
         case .storeExemptFromCap(let bytes):
             let text =
-                "this store keeps the quota of release 1.1, because it was near or above the default quota of \(bytes) bytes, so a "
+                "this store is exempt from the default quota of \(bytes) bytes, because it was near or above that size, so a "
                 + "large deletion or a snapshot may not fit on the volume; enlarge the volume to more than three times the "
                 + "store and restart, or shrink the store and set --quota-backend-bytes=\(bytes)"
             storage.warning("\(text)")

@@ -48,7 +48,7 @@ final class SimulatedLinks: PeerNetwork {
     /// Checks the peer's handshake unless it is connected. Returns false if the replica rejects it.
     func accept(_ peer: MemberID, by replica: Replica) -> Bool {
         guard connectedAt[peer] == nil else { return true }
-        let program = MemberProgram(etcdVersion: "3.4.23", commitsEarly: allowsAnnouncements(peer))
+        let program = MemberProgram(etcdVersion: "3.4.23")
         guard replica.peers.checkHandshake(of: peer, running: program) == nil else {
             // All members have the same format, so the peer has been removed.
             world.count("handshakes of removed members")
@@ -60,12 +60,6 @@ final class SimulatedLinks: PeerNetwork {
         connectedAt[peer] = world.now
         replica.peers.handle(.linkUp(peer))
         return true
-    }
-
-    /// Release 1.1 neither offers announcements nor reads the peer's offer. A host changes its release only when its
-    /// connections end.
-    private func allowsAnnouncements(_ peer: MemberID) -> Bool {
-        loop.host.commitsEarly && world.hosts[world.hostIndex(of: peer)].commitsEarly
     }
 
     /// Records that the peer's process has ended. The next one needs a new handshake.
@@ -81,13 +75,7 @@ final class SimulatedLinks: PeerNetwork {
         guard case .raft(let raft, _) = message else { return world.send(message, from: member) }
         switch raft.body {
         case .heartbeat(let round, _): lastRound = max(lastRound, round)
-        case .announcement, .announcementReply:
-            // Other messages stand in for a new connection, but these depend on its handshake.
-            guard isConnected(raft.to) else { return }
-            if !allowsAnnouncements(raft.to) {
-                world.checks.report("negotiation", "\(loop.id) sends \(raft.body) to \(raft.to) without an offer")
-            }
-            if case .announcementReply = raft.body { world.count("announcement replies") }
+        case .announcementReply: world.count("announcement replies")
         default: break
         }
         world.send(world.settings.plantedBug?.distort(sent: raft, by: member) ?? message, from: member)
@@ -95,8 +83,6 @@ final class SimulatedLinks: PeerNetwork {
 
     func receive(_ message: PeerMessage, by member: SimulatedMember) {
         guard case .raft(let raft, let payloads) = message else { return member.replica.peers.receive([message]) }
-        // It has ended with its connection, because one of the two has been rolled back since.
-        if case .announcement = raft.body, !allowsAnnouncements(raft.from) { return }
         member.replica.peers.receive(
             world.settings.plantedBug?.distort(received: raft, payloads, by: member) ?? [message])
     }

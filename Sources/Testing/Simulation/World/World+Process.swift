@@ -18,13 +18,7 @@ extension World {
         let skew = number < settings.clockSkews.count ? settings.clockSkews[number] : 0
         add(SimulatedHost(id: id, clockStart: 1_000 + random.below(1 << 20), clockSpeed: UInt64(1_000 + skew)))
         disk.setTime(milliseconds: World.wallClockStart / 1_000_000)
-        chooseRelease(of: hosts[number])
         return id
-    }
-
-    /// Upgrades or rolls back a host that runs no process.
-    private func chooseRelease(of host: SimulatedHost) {
-        if settings.olderReleasePercent > 0 { host.commitsEarly = !random.happens(settings.olderReleasePercent) }
     }
 
     static func member(_ id: MemberID, isLearner: Bool = false) -> Member {
@@ -82,7 +76,6 @@ extension World {
             let member = try SimulatedMember(stores, on: SimulatedLoop(process, world: self, random: random.fork()))
             hosts[slot].member = member
             count("starts")
-            if !hosts[slot].commitsEarly { count("starts as release 1.1") }
             let last = stores.log.tail.position.index
             traceEvent("\(id) starts: term \(member.term), last \(last), applied \(stores.stateMachine.applied.index)")
             checks.addToDigest(10, id.value, last.value, member.term.value)
@@ -168,7 +161,6 @@ extension World {
         highestTerminatedTerm = max(highestTerminatedTerm, member.term.value)
         disk.kill(hosts[slot].volume)
         hosts[slot].member = nil
-        chooseRelease(of: hosts[slot])
         network.dropUnsent(id)
         abandonClients(of: id)
         member.stop()

@@ -190,8 +190,6 @@ final class SimulatedHost {
     /// The milliseconds that its clock advances per simulated second.
     let clockSpeed: UInt64
     var wallClockOffset: Int64 = 0
-    /// Whether the handshakes of its present or next process offer early commits.
-    var commitsEarly = true
     /// The highest index of each term that its log has ever synced.
     var synced: [Term: Index] = [:]
     var isSlow = false

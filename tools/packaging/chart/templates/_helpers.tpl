@@ -1,8 +1,3 @@
-{{/*
-`helm upgrade --reuse-values` ignores the values.yaml of the new chart. So a value that 1.1.0 lacks may be missing, along with its
-parent, and its default belongs in the template.
-*/}}
-
 {{/* The name of the StatefulSet and the Service. The members' URLs and claims depend on it, so it must never change. */}}
 {{- define "etclite.name" -}}
 {{- $name := contains "etclite" .Release.Name | ternary .Release.Name (print .Release.Name "-etclite") -}}
@@ -51,7 +46,7 @@ labels: {{ include "etclite.memberLabels" . }}
 
 {{/* Empty for the namespace's default account. */}}
 {{- define "etclite.account" -}}
-{{ (.Values.serviceAccount).name | default (and (include "etclite.createsAccount" .) (include "etclite.name" .)) }}
+{{ .Values.serviceAccount.name | default (and (include "etclite.createsAccount" .) (include "etclite.name" .)) }}
 {{- end }}
 
 {{/* The archive's place in the bucket. A cluster is restored from there, so it must never change. */}}
@@ -102,16 +97,12 @@ securityContext: {{ include "etclite.override" (list $context .Values.containerS
 - {name: ETCDCTL_CERT, value: /etc/etclite/tls/tls.crt}
 - {name: ETCDCTL_KEY, value: /etc/etclite/tls/tls.key}
 {{- end }}
-{{- with (.Values.auth).existingSecret }}
+{{- with .Values.auth.existingSecret }}
 - name: ROOT_PASSWORD
-  valueFrom: {secretKeyRef: {name: {{ quote . }}, key: {{ include "etclite.passwordKey" $ }}}}
+  valueFrom: {secretKeyRef: {name: {{ quote . }}, key: {{ quote $.Values.auth.passwordKey }}}}
 {{- /* ETCDCTL_PASSWORD would also apply to a --user on the command line. */}}
 - {name: ETCDCTL_USER, value: "root:$(ROOT_PASSWORD)"}
 {{- end }}
-{{- end }}
-
-{{- define "etclite.passwordKey" -}}
-{{ .Values.auth.passwordKey | default "password" | quote }}
 {{- end }}
 
 {{/* The members and the archive's job share these variables, mounts and volumes, so that both reach the same bucket. */}}

@@ -1,6 +1,6 @@
 {{- define "etclite.archiveContainer" -}}
 {{ include "etclite.container" . }}
-resources: {{ (.Values.archive.job).resources | default .Values.resources | toJson }}
+resources: {{ .Values.archive.job.resources | default .Values.resources | toJson }}
 env:
   {{- include "etclite.sharedVariables" . | nindent 2 }}
 {{- with .Values.extraEnvFrom }}
@@ -11,7 +11,7 @@ volumeMounts:
 {{- end }}
 
 {{- if .Values.archive.remote }}
-{{- $job := .Values.archive.job | default dict }}
+{{- $job := .Values.archive.job }}
 {{- $remote := print "--archive-remote=" (include "etclite.remote" .) | quote }}
 {{- $prunes := ne (toString .Values.archive.retention) "forever" -}}
 apiVersion: batch/v1
@@ -20,7 +20,7 @@ metadata:
   name: {{ include "etclite.name" . }}
   {{- include "etclite.metadata" . | nindent 2 }}
 spec:
-  schedule: {{ $job.schedule | default "17 3 * * *" | quote }}
+  schedule: {{ $job.schedule | quote }}
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
@@ -39,7 +39,7 @@ spec:
           # Old files are deleted only if the recent ones are sound.
           {{ $prunes | ternary "initContainers" "containers" }}:
             - name: verify
-              command: [etcliteutl, verify, {{ $remote }}, "--since={{ $job.verifyLast | default "48h" }} ago"]
+              command: [etcliteutl, verify, {{ $remote }}, "--since={{ $job.verifyLast }} ago"]
               {{- include "etclite.archiveContainer" . | nindent 14 }}
           {{- if $prunes }}
           containers:

@@ -76,7 +76,7 @@ spec:
             {{- if .Values.archive.remote }}
             - {{ print "--archive-remote=" (include "etclite.remote" .) | quote }}
             {{- end }}
-            {{- if (.Values.auth).existingSecret }}
+            {{- if .Values.auth.existingSecret }}
             - --initial-root-password-file=/etc/etclite/root/password
             {{- end }}
             {{- $arguments := .Values.extraArgs | default list }}
@@ -121,7 +121,7 @@ spec:
             - {name: data, mountPath: /var/lib/etclite}
             - {name: tls, mountPath: /etc/etclite/tls, readOnly: true}
             {{- include "etclite.sharedMounts" . | nindent 12 }}
-            {{- if (.Values.auth).existingSecret }}
+            {{- if .Values.auth.existingSecret }}
             - {name: root-password, mountPath: /etc/etclite/root, readOnly: true}
             {{- end }}
             {{- if .Values.archive.volume }}
@@ -135,11 +135,11 @@ spec:
         - name: tmp
           emptyDir: {}
         {{- include "etclite.sharedVolumes" . | nindent 8 }}
-        {{- with (.Values.auth).existingSecret }}
+        {{- with .Values.auth.existingSecret }}
         - name: root-password
           secret:
             secretName: {{ quote . }}
-            items: [{key: {{ include "etclite.passwordKey" $ }}, path: password}]
+            items: [{key: {{ quote $.Values.auth.passwordKey }}, path: password}]
             defaultMode: 0440
         {{- end }}
         {{- with .Values.archive.volume }}
