@@ -13,7 +13,10 @@ let settings: [SwiftSetting] = [
 ]
 
 // To add a migration, add its SQL file, its name here, and a line in migrations/Migrations.swift.
-let migrations = ["0001_log_initial", "0002_tree_initial", "0003_history_initial"]
+let migrations = [
+    "0001_log_initial", "0002_tree_initial", "0003_history_initial", "0004_log_literals", "0005_tree_format_2",
+    "0006_history_literals",
+]
 
 /// A library below `Sources/`, named after its directory.
 func module(_ path: String, _ dependencies: [Target.Dependency] = []) -> Target {
@@ -106,7 +109,10 @@ let targets: [Target] = [
         resources: migrations.map { .embedInCode("\($0).sql") }, swiftSettings: settings),
     module(
         "Storage/StorageFiles",
-        ["Platform", "OperatorText", "CZstd", "SQLite", "Migrations", "Raft", "Members", "Codec", "History"]),
+        [
+            "Platform", "GoCompat", "OperatorText", "CZstd", "SQLite", "Migrations", "Raft", "Members", "Codec",
+            "History",
+        ]),
     module(
         "Storage/RaftLog",
         ["StorageFiles", "SQLite", "Migrations", "Raft", "MVCC", "Members", "Codec", "History", algorithms]),

@@ -40,23 +40,6 @@ struct MigrationTests {
         #expect(formats == formats.sorted() && Set(formats) == Set(1...latest))
     }
 
-    @Test("The patch from which the upgrade test builds its second program still applies")
-    func nextReleasePatchApplies() throws {
-        let files = try SourceTree.text("tools/release-tests/next-release.patch").split(separator: "\n--- a/")
-            .dropFirst()
-        #expect(!files.isEmpty)
-        for file in files {
-            let path = String(file.prefix { $0 != "\n" })
-            let source = try SourceTree.text(path)
-            for hunk in file.split(separator: "\n@@").dropFirst() {
-                let lines = hunk.split(separator: "\n", omittingEmptySubsequences: false).dropFirst()
-                let original = lines.filter { $0.first != "+" }.map { String($0.dropFirst()) }.joined(separator: "\n")
-                let isFound = source.contains(original)
-                #expect(isFound, "\(path) no longer has:\n\(original)")
-            }
-        }
-    }
-
     @Test("Each migration is listed for the database that its name gives")
     func migrationIsListedForItsDatabase() throws {
         let catalogue = try SourceTree.text("migrations/Migrations.swift")

@@ -79,7 +79,7 @@ struct GoldenEntryTests {
             "remove": .remove(id), "update": .update(id, peerURLs: urls),
             "publish": .publish(id, name: "n", clientURLs: urls),
             "version": .clusterVersion("3.5.0"), "format": .format(1), "alarm": .alarm(id, .noSpace, isRaised: true),
-            "disarm": .alarm(id, .corrupt, isRaised: false),
+            "disarm": .alarm(id, .corrupt, isRaised: false), "operator's alarm": .operatorAlarm(id, isRaised: true),
             "alarm without member": .alarm(.none, .noSpace, isRaised: true),
         ]
     }

@@ -109,6 +109,7 @@ private enum HTTP1 {
         case _ where path.hasPrefix("/etclite/inspect/"):
             let query =
                 #"{"key":"Lw==","rangeEnd":"AA==","cursor":"L2E=","index":2,"after":1,"upTo":4,"skip":0,"limit":2,"depth":1,"#
+                + #""acceptsPacked":true,"#
                 + #""actions":[1,9],"users":[""],"excluded":["L2I="]}"#
             return [("POST", "?serializable=true", query)]
         default: return row.methods.prefix(1).map { (String($0), "", "") }

@@ -367,6 +367,16 @@ def main():
     choice = random.Random(options.seed)
     programs = itertools.cycle([os.path.join(options.previous, "etclite"), SERVER] if options.previous else [SERVER])
     network = Network(options.members, FLAGS)
+    if options.previous:
+        # A cluster that this release bootstraps would finalize itself, and then reject the previous one.
+        for host in network.hosts:
+            host.command[0] = os.path.join(options.previous, "etclite")
+            host.start()
+        for host in network.hosts:
+            host.wait_until_serving()
+        for host in network.hosts:
+            host.stop()
+            host.command[0] = SERVER
     network.hosts[0].command[0] = next(programs)
     for host in network.hosts:
         host.start()

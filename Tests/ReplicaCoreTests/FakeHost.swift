@@ -26,7 +26,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var capacityBytes: UInt64?
     var capBytes: UInt64?
     var isExemptFromCap = false
-    var wasShortOfSpace = false
+    func migrate(to format: Int) {}
     private(set) var flushLimit: Index = 0
     private(set) var flushStall: Unavailable?
     var pendingBytesAllowed = Int.max

@@ -7,14 +7,15 @@ import base64
 import itertools
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
 import sys
 import time
 
-from two_builds import (NEW, OLD, PASSWORD, SHORT_LOG, WORK, Load, LoadedCluster, Member, Unavailable, cleanup, encode,
-                        expect_keys, initial_cluster, make_leader, query, restore, run, start_cluster, step, wait)
+from two_builds import (NEW, OLD, PASSWORD, SHORT_LOG, WORK, Load, LoadedCluster, Member, Recorder, Unavailable, cleanup,
+                        encode, expect_keys, initial_cluster, make_leader, query, restore, run, start_cluster, step, wait)
 
 AS_ROOT = ["--user", f"root:{PASSWORD}"]
 
@@ -31,38 +32,11 @@ def enable_users(member):
     member.call("/v2/auth/enable", method="PUT")
 
 
-class Recorder:
-    def __init__(self, members):
-        self.members = members
-        self.directory = WORK / "recording"
-        self.start(OLD)
-
-    def start(self, programs):
-        endpoints = ",".join(member.url for member in self.members)
-        with (WORK / "recorder.log").open("a") as log:
-            command = [programs / "etcliteutl", "record", "--endpoints", endpoints, "--data-dir", self.directory, *AS_ROOT]
-            self.process = subprocess.Popen(command, stdout=log, stderr=log)
-        cleanup.callback(self.process.wait)
-        cleanup.callback(self.process.kill)
-        self.catch_up()
-
-    def catch_up(self):
-        key = f"marker/{time.time()}"
-        wait("a write", lambda: self.members[0].put(key, "value"))
-        command = [NEW / "etcliteutl", "get", self.directory, key, "--v3"]
-        wait("the recorder", lambda: subprocess.run(command, capture_output=True, check=False).returncode == 0)
-
-    def stop(self, how):
-        assert self.process.poll() is None, "the recorder had exited; see recorder.log"
-        self.process.send_signal(how)
-        self.process.wait(60)
-
-
 class RollingUpgrade(LoadedCluster):
     def __init__(self):
         super().__init__("abc")
         enable_users(self.members[0])
-        self.recorder = Recorder(self.members)
+        self.recorder = Recorder(self.members, AS_ROOT)
         self.recorded_since = self.members[0].status()["header"]["revision"]
         self.writes_of_app = 0
 
@@ -137,7 +111,9 @@ def snapshots():
 
 def unflushed_writes():
     step("the old program takes over writes that the new one had not flushed, and the new tool sees the later ones")
-    [member] = start_cluster({"sole": NEW})
+    [member] = start_cluster({"sole": OLD})
+    member.stop()
+    member.start(NEW)
     member.call("/v2/keys/v2/any", "value=any", "PUT")
     written = {}
 
@@ -298,7 +274,7 @@ class LargeStore:
 
     def expect_old_quota(self):
         for member in self.members:
-            wait(f"the warning of {member.name}", lambda: "keeps the quota of release 1.1" in member.log.read_text())
+            wait(f"the warning of {member.name}", lambda: re.search("is exempt from the default|keeps the quota of release", member.log.read_text()))
         self.fill(63)
         self.expect_no_alarm()
 

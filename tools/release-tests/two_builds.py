@@ -142,7 +142,6 @@ class Member:
         return self.call("/v3/maintenance/status", {})
 
     def upgrade(self, **request):
-        """The made-up next release also tries to write its new entry kind for each of these calls."""
         return self.call("/etclite/upgrade", request)
 
     def finalize(self, *flags, succeeds=True):
@@ -217,8 +216,6 @@ class Load:
                     member.put(key, value)
                 self.acknowledged[key] = value
                 self.times.append(time.monotonic())
-                if number % 10 == 0:
-                    member.upgrade()
 
     def advance(self):
         target = len(self.acknowledged) + 100
@@ -247,6 +244,33 @@ def restore(name, tool, server, source, expected):
     expect_keys(member, expected)
     member.stop()
     return member
+
+
+class Recorder:
+    def __init__(self, members, flags=()):
+        self.members, self.flags = members, flags
+        self.directory = WORK / "recording"
+        self.start(OLD)
+
+    def start(self, programs):
+        endpoints = ",".join(member.url for member in self.members)
+        with (WORK / "recorder.log").open("a") as log:
+            command = [programs / "etcliteutl", "record", "--endpoints", endpoints, "--data-dir", self.directory, *self.flags]
+            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+        cleanup.callback(self.process.wait)
+        cleanup.callback(self.process.kill)
+        self.catch_up()
+
+    def catch_up(self):
+        key = f"marker/{time.time()}"
+        wait("a write", lambda: self.members[0].put(key, "value"))
+        command = [NEW / "etcliteutl", "get", self.directory, key, "--v3"]
+        wait("the recorder", lambda: subprocess.run(command, capture_output=True, check=False).returncode == 0)
+
+    def stop(self, how):
+        assert self.process.poll() is None, "the recorder had exited; see recorder.log"
+        self.process.send_signal(how)
+        self.process.wait(60)
 
 
 class LoadedCluster:

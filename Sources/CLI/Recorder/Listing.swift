@@ -59,10 +59,12 @@ struct Listing {
     }
 
     /// Creates a verified state database at a log index after `index`. Call it once.
-    func write(to path: String, after index: Index, member: MemberID, timeline: UInt32, clockSteps: Int64 = 0)
+    func write(
+        to path: String, after index: Index, member: MemberID, timeline: UInt32, format: Int, clockSteps: Int64 = 0
+    )
         throws(StorageError) -> StateMetadata
     {
-        try importKeys(to: path, at: index.next)
+        try importKeys(to: path, at: index.next, format: format)
         let writer = try StateWriter(path, maxV2Events: StateReader.defaultMaxV2Events)
         var buffer = WriteBuffer()
         buffer.members = [Member(id: member, name: "recorder", peerURLs: ["http://localhost:2380"])]
@@ -77,8 +79,9 @@ struct Listing {
         return buffer.state
     }
 
-    private func importKeys(to path: String, at index: Index) throws(StorageError) {
+    private func importKeys(to path: String, at index: Index, format: Int) throws(StorageError) {
         let state = try StateImport(path)
+        state.format = format
         for lease in leases { state.grant(lease: lease.id, seconds: lease.seconds) }
         try sorter.finish(into: state)
         state.advance(toRevision: head.revision, compacted: head.revision)

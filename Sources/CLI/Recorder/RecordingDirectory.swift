@@ -1,5 +1,6 @@
 import Glibc
 import HistoryStore
+import Members
 import Raft
 import RaftLog
 import Recovery
@@ -55,7 +56,8 @@ final class RecordingDirectory {
         let identity = Identity(member: member, cluster: cluster, origin: origin)
         try listing.builder.build { (new: DataDirectory) throws(StorageError) in
             let start = try listing.write(
-                to: new.stateDatabase, after: 0, member: member, timeline: .random(in: 2 ... .max)
+                to: new.stateDatabase, after: 0, member: member, timeline: .random(in: 2 ... .max),
+                format: FormatVersion.latest
             )
             .applied
             try LogStore.create(
@@ -84,7 +86,8 @@ final class RecordingDirectory {
         return path
     }
 
-    /// Installs the listing like a leader's snapshot, which leaves a gap in the history.
+    /// Installs the listing like a leader's snapshot, which leaves a gap in the history. The recording keeps its format,
+    /// so that the previous release can still continue it.
     ///
     /// - Parameter clockSteps: The count so far. Readers of an archive find the steps by bisection, so it must not
     ///   start again.
@@ -93,7 +96,7 @@ final class RecordingDirectory {
         let path = listing.builder.scratch + "/state.db"
         let state = try listing.write(
             to: path, after: log.tail.position.index, member: log.identity.member, timeline: timeline.number,
-            clockSteps: clockSteps)
+            format: log.format, clockSteps: clockSteps)
         try SnapshotInstall.stage(path, in: files)
         try log.beginInstall(at: ChainLink(position: state.applied, checksum: 0), stateHash: state.hash.hex)
         _ = try SnapshotInstall.resume(in: files, log: log)

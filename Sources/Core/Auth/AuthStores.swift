@@ -2,6 +2,8 @@
 package struct AuthStores: Equatable, Sendable {
     package var v2: V2AuthStore
     package var v3: V3AuthStore
+    /// Empty before format 2.
+    package var readers: Readers = Readers()
 
     package init(v2: V2AuthStore = V2AuthStore(), v3: V3AuthStore = V3AuthStore()) {
         self.v2 = v2

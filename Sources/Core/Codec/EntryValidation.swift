@@ -53,7 +53,7 @@ extension MembershipChange {
             switch self {
             case .add(let member): [member.peerURLs, member.clientURLs]
             case .update(_, let urls), .publish(_, _, let urls): [urls]
-            case .remove, .clusterVersion, .format, .alarm: []
+            case .remove, .clusterVersion, .format, .alarm, .operatorAlarm: []
             }
         return lists.allSatisfy { urls in
             let stored = urls.joined(separator: ",")

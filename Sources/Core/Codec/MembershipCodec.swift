@@ -15,6 +15,7 @@ package enum MembershipCodec {
         case clusterVersion = 5
         case alarm = 6
         case format = 7
+        case operatorAlarm = 8
     }
 
     package static func encode(_ change: MembershipChange, time: Int64, request: UInt64) -> EntryPayload {
@@ -38,6 +39,8 @@ package enum MembershipCodec {
         case .format(let format): return payload(.format, .none, ["version \(format)"])
         case .alarm(let id, let alarm, let isRaised):
             return payload(.alarm, id, ["\(isRaised ? "raise" : "clear") \(alarm.rawValue)"])
+        case .operatorAlarm(let id, let isRaised):
+            return payload(.operatorAlarm, id, ["\(isRaised ? "raise" : "clear") \(Member.Alarm.noSpace.rawValue)"])
         }
     }
 
@@ -98,6 +101,7 @@ package enum MembershipCodec {
         case .update: return .update(id, peerURLs: peerURLs)
         case .publish: return .publish(id, name: name, clientURLs: clientURLs)
         case .alarm: return alarm.map { .alarm(id, $0.0, isRaised: $0.isRaised) }
+        case .operatorAlarm: return alarm.flatMap { $0.0 == .noSpace ? .operatorAlarm(id, isRaised: $0.isRaised) : nil }
         case .clusterVersion, .format: return nil
         }
     }

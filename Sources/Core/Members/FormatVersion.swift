@@ -4,7 +4,10 @@ package enum FormatVersion {
     /// The format of a new cluster, whose members may run different releases.
     package static let initial = 1
     /// This program supports every format up to this one.
-    package static let latest = 1
+    package static let latest = 2
+    /// The format that has the column `literals`, the times of permissions, and alarms that tell who has raised them. A
+    /// cluster with the marker `new-cluster` changes to it by itself; a later format needs a marker of its own.
+    package static let second: Int = 2
 
     /// The end of every message about a format above `latest`.
     package static let advice =

@@ -15,9 +15,11 @@ package struct Member: Equatable, Sendable {
     package var isRemoved: Bool
     /// The alarms that were raised for this member, sorted.
     package var alarms: [Alarm] = []
+    /// Whether an operator has raised its NOSPACE alarm. Otherwise that alarm is the quota's, and clears itself.
+    package var hasOperatorAlarm: Bool = false
 
-    /// The alarms that are listed and enforced. Those of a member end with its removal.
-    package var activeAlarms: [Alarm] { isRemoved && id != .none ? [] : alarms }
+    /// The alarms that are listed and enforced. Those of a member end with its removal, except an operator's.
+    package var activeAlarms: [Alarm] { !isRemoved || id == .none ? alarms : hasOperatorAlarm ? [.noSpace] : [] }
 
     /// The raw values are stored.
     package enum Alarm: String, Sendable, Comparable {
@@ -54,5 +56,8 @@ package enum MembershipChange: Equatable, Sendable {
     case clusterVersion(String)
     /// Finalizes an upgrade by raising the `FormatVersion`.
     case format(Int)
+    /// For NOSPACE with a member, this is the quota's change, which leaves an operator's alarm alone.
     case alarm(MemberID, Member.Alarm, isRaised: Bool)
+    /// An operator raises or disarms a member's NOSPACE alarm. Needs format 2.
+    case operatorAlarm(MemberID, isRaised: Bool)
 }

@@ -24,7 +24,9 @@ package enum MembershipRules {
         case .add(let member): rejection(ofAdding: member, in: members)
         case .remove(let id): rejection(ofRemoving: id, in: members)
         case .update(let id, let peerURLs): checkExists(id, members) ?? checkURLsUnused(peerURLs, by: id, members)
-        case .publish(let id, _, _): checkExists(id, members)
+        case .publish(let id, _, _), .operatorAlarm(let id, isRaised: true): checkExists(id, members)
+        // That alarm outlasts its member.
+        case .operatorAlarm(_, isRaised: false): nil
         case .alarm(let id, _, _): id == .none ? nil : checkExists(id, members)
         case .clusterVersion, .format: nil
         }
@@ -79,7 +81,7 @@ package enum MembershipRules {
         case .update(let member, let urls):
             id = member
             peerURLs = urls
-        case .add, .remove, .publish, .clusterVersion, .format, .alarm: return nil
+        case .add, .remove, .publish, .clusterVersion, .format, .alarm, .operatorAlarm: return nil
         }
         let others = members.filter { $0.id != id && !$0.isRemoved }.flatMap(\.peerURLs).map {
             CanonicalHost.canonical(url: $0)
@@ -118,11 +120,13 @@ package enum MembershipRules {
             if id == .none, members.first?.id != id {
                 members.insert(Member(id: id, peerURLs: [], isRemoved: true), at: 0)
             }
-            update(id) {
-                $0.alarms.removeAll { $0 == alarm }
-                if isRaised { $0.alarms = ($0.alarms + [alarm]).sorted() }
-            }
+            update(id) { if alarm != .noSpace || !$0.hasOperatorAlarm { $0.set(alarm, isRaised: isRaised) } }
             members.removeAll { $0.id == .none && $0.alarms.isEmpty }
+        case .operatorAlarm(let id, let isRaised):
+            update(id) {
+                $0.set(.noSpace, isRaised: isRaised)
+                $0.hasOperatorAlarm = isRaised
+            }
         case .clusterVersion, .format: break
         }
         return members
@@ -140,7 +144,14 @@ package enum MembershipRules {
         switch change {
         case .add(let member): member.isLearner ? .addLearner(member.id) : .addVoter(member.id)
         case .remove(let id): .remove(id)
-        case .update, .publish, .clusterVersion, .format, .alarm: nil
+        case .update, .publish, .clusterVersion, .format, .alarm, .operatorAlarm: nil
         }
+    }
+}
+
+extension Member {
+    fileprivate mutating func set(_ alarm: Alarm, isRaised: Bool) {
+        alarms.removeAll { $0 == alarm }
+        if isRaised { alarms = (alarms + [alarm]).sorted() }
     }
 }

@@ -51,6 +51,8 @@ package enum Inspect {
         package var format: Int?
         /// Must be true in a request for changes. Otherwise a member of 1.3 does not send `PackedChanges`.
         package var acceptsPacked: Bool?
+        /// Whether changes that the caller may not see at the start are left out, instead of being an error.
+        package var skipsHidden: Bool?
         /// As in `ChangeFilter`. `excluded` has v3 prefixes or v2 directories.
         private var actions: [ChangeAction]?
         private var users: [Data]?
@@ -118,6 +120,8 @@ package enum Inspect {
         package let allowedBytes: Int
         package let isLimitedBySize: Bool
         package let bytesNeededForBase: Int
+        /// Whether the caller's permissions hide the earlier part of the history.
+        package var isConfined: Bool?
 
         package init(
             _ origin: Origin, isRecording: Bool, current: HistoryPosition, windows: [RetainedWindow],

@@ -14,8 +14,8 @@ static inline int etclite_sqlite_distrust_schema(sqlite3 *db) {
 
 /* Forbids statements that could corrupt the file, such as writes to the schema table or shadow tables. `PRAGMA journal_mode=OFF` is
    then ignored without an error. */
-static inline int etclite_sqlite_defensive(sqlite3 *db) {
-    return sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 1, (int *)0);
+static inline int etclite_sqlite_defensive(sqlite3 *db, int on) {
+    return sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, on, (int *)0);
 }
 
 /* Keeps the WAL file and its size when the last connection closes, and disables the checkpoint on close, which could use up the

@@ -46,7 +46,9 @@ package final class LogStore {
 
     /// The frames of an unfinished, unacknowledged transaction that were at the end of the WAL when it was opened.
     package let framesDropped: Int
-    private let insert: RowInserter
+    private var insert: RowInserter
+    /// The `FormatVersion` of the file, which may lag behind that of the state.
+    package private(set) var format: Int
     private let saveHardState: Statement
     private let deletePrefix: Statement
     private let deleteTail: Statement
@@ -104,7 +106,7 @@ package final class LogStore {
             let state = try connection.prepare("INSERT INTO hard_state VALUES (1, ?, ?, ?, ?)")
             try save(hardState, with: state)
             if start != .origin { try recordCompactionPoint(start, connection) }
-            let insert = try RowInserter(connection, into: "log", columns: 14)
+            let insert = try makeInserter(connection, format: Schema.format(of: connection))
             insert.expect(entries.count)
             var checksum = start.checksum
             for entry in entries {
@@ -156,7 +158,8 @@ package final class LogStore {
         compactionPoint = contents.compactionPoint
         tail = try contents.verifiedTail(rows: LogStore.quickCheckRows)
         try contents.requireHardState(consistentWith: tail)
-        insert = try RowInserter(connection, into: "log", columns: 14)
+        format = try Schema.format(of: connection)
+        insert = try Self.makeInserter(connection, format: format)
         saveHardState = try connection.prepare(
             "UPDATE hard_state SET term = ?, vote = ?, \"commit\" = ?, checksum = ? WHERE only = 1")
         deletePrefix = try connection.prepare("DELETE FROM log WHERE \"index\" <= ?")
@@ -302,7 +305,15 @@ package final class LogStore {
         try row.bind(before + 12, Int64(bitPattern: payload.proposer.member.value))
         try row.bind(before + 13, Int64(bitPattern: payload.proposer.run))
         try row.bind(before + 14, Int64(checksum))
+        if inserter.hasLiterals {
+            try row.bind(
+                before + 15, Literals(key: payload.path, value: payload.value, client: payload.client).rawValue)
+        }
         try inserter.insert()
+    }
+
+    private static func makeInserter(_ connection: Connection, format: Int) throws(StorageError) -> RowInserter {
+        try RowInserter(connection, into: "log", columns: 14, hasLiterals: format >= FormatVersion.second)
     }
 
     /// Runs a passive checkpoint if one is due. The owner calls this while no commit is waiting. If a reader blocks the
@@ -423,9 +434,14 @@ package final class LogStore {
         try row.run()
     }
 
-    /// Follows the format of the state database. On a full disk the schema stays as it is until the next start.
-    package func migrate(to format: Int) throws(StorageError) {
-        do { _ = try Migrator.migrate(connection, Schema.log, upTo: format) } catch .diskFull {} catch { throw error }
+    /// Follows the cluster's format. While the file cannot be written, it keeps its schema, and a later call tries again.
+    package func migrate(to target: Int) throws(StorageError) {
+        guard target > format else { return }
+        do { _ = try Migrator.migrate(connection, Schema.log, upTo: target) } catch {
+            guard error.writeStall != nil else { throw error }
+        }
+        format = try Schema.format(of: connection)
+        insert = try Self.makeInserter(connection, format: format)
     }
 }
 

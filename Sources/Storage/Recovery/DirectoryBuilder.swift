@@ -157,6 +157,7 @@ package final class DirectoryBuilder {
         let tree = try StateWriter(partial.stateDatabase, maxV2Events: StateReader.defaultMaxV2Events)
         let log = try LogStore(partial.log)
         try Verification.quickCheck(log: log, stateWriter: tree)
+        try log.migrate(to: tree.state.format)
         try tree.close()
         try log.close()
     }

@@ -17,7 +17,8 @@ package final class HistoryExport {
     private static let schema = """
         CREATE TABLE history(
             "index" INTEGER, revision INTEGER, time TEXT, api TEXT, action TEXT, key TEXT, value TEXT,
-            previous_value TEXT, user TEXT, client TEXT, raw_key BLOB
+            previous_value TEXT, user TEXT, client TEXT, raw_key BLOB, raw_value BLOB, size INTEGER,
+            raw_previous_value BLOB, previous_size INTEGER
         );
         CREATE INDEX history_key ON history(key);
         """
@@ -33,7 +34,7 @@ package final class HistoryExport {
         try staged.endAppending()
         connection = try Connection(staged.path, as: .scratch, copyOf: path)
         try connection.execute("BEGIN; " + Self.schema)
-        insert = try connection.prepare("INSERT INTO history VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")
+        insert = try connection.prepare("INSERT INTO history VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")
     }
 
     deinit { connection.close() }
@@ -44,17 +45,26 @@ package final class HistoryExport {
         try insert.bind(3, text: RFC3339(nanoseconds: change.time).text(.nanoseconds))
         try insert.bind(4, text: change.space.name)
         try insert.bind(5, text: change.action.name)
-        try insert.bind(6, text: change.key)
-        try bind(7, optionalText: change.after?.value)
-        try bind(8, optionalText: change.before?.value)
-        try bind(9, optionalText: change.user)
-        try insert.bind(10, text: change.client)
+        try show(change.key, at: 6, isValue: false)
+        try show(change.after?.value, at: 7, isValue: true)
+        try show(change.before?.value, at: 8, isValue: true)
+        try show(change.user, at: 9, isValue: false)
+        try show(change.client, at: 10, isValue: false)
         try insert.bind(11, blob: change.key)
+        try bind(change.after?.value, withSizeAt: 12)
+        try bind(change.before?.value, withSizeAt: 14)
         try insert.run()
     }
 
-    private func bind(_ position: Int32, optionalText bytes: [UInt8]?) throws(StorageError) {
-        if let bytes { try insert.bind(position, text: bytes) } else { try insert.bindNull(position) }
+    private func show(_ bytes: [UInt8]?, at position: Int32, isValue: Bool) throws(StorageError) {
+        guard let bytes else { return try insert.bindNull(position) }
+        try insert.bind(position, text: Literals.shown(bytes, isValue: isValue))
+    }
+
+    /// Binds the bytes, and their number at the next position.
+    private func bind(_ bytes: [UInt8]?, withSizeAt position: Int32) throws(StorageError) {
+        if let bytes { try insert.bind(position, blob: bytes) } else { try insert.bindNull(position) }
+        try insert.bind(position + 1, bytes.map { Int64($0.count) })
     }
 
     /// Syncs the file, and gives it its name.

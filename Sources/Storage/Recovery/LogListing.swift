@@ -250,7 +250,7 @@ extension LogListing.Line {
             case .publish: operationName = "publish"
             case .clusterVersion: operationName = "clusterVersion"
             case .format: operationName = "format"
-            case .alarm: operationName = "alarm"
+            case .alarm, .operatorAlarm: operationName = "alarm"
             case nil: operationName = "operation \(payload.operation)"
             }
         case .v2Auth:

@@ -37,6 +37,8 @@ package struct Restore: Sendable {
     package var isMembershipExplicit = false
     /// The directory for the Raft log (`--wal-dir`); nil keeps it in the data directory.
     package var walDirectory: String?
+    /// Whether the backup was converted from etcd's files, so that no earlier release has run the cluster.
+    private var isImport: Bool = false
 
     /// Returns a token that gives IDs that no other cluster has.
     package static func randomToken() -> String { String(UInt64.random(in: 0...UInt64.max), radix: 16) }
@@ -127,6 +129,7 @@ package struct Restore: Sendable {
         }
         var member = self
         member.bumpTime = nil
+        member.isImport = true
         member.isMembershipExplicit = isMembershipExplicit || outcome.memberCount == 1
         member.name = name ?? outcome.name
         member.peerURLs = peerURLs ?? (outcome.peerURLs.isEmpty ? nil : outcome.peerURLs)
@@ -150,6 +153,7 @@ package struct Restore: Sendable {
                     try ExcludedPrefixes.notices(forFile: directory.stateDatabase)
                     + membershipNotices(votersOfSource: source.configuration.voters.count) + bumpNotices
                 let state = try BackupFile.startCluster(in: directory, from: file, as: options)
+                if isImport { try MarkerFile.newCluster.create(in: directory) }
                 return Report(
                     directory: builder.path, backup: source, identity: options.identity, keysIndex: state.keysIndex,
                     bump: options.indexesSkipped, notices: notices)

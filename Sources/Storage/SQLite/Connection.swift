@@ -53,7 +53,7 @@ package final class Connection {
                 try execute(pragma)
             }
             // Only now, because a defensive connection cannot turn its journal off.
-            _ = etclite_sqlite_defensive(handle)
+            _ = etclite_sqlite_defensive(handle, 1)
             if !isReadOnly, sqlite3_db_readonly(handle, "main") == 1 { throw readOnlyHeaderError(nil) }
             // A newly created file has no WAL yet, so this has no effect on it.
             if profile == .durableWriter { etclite_wal_coalesce(handle) }
@@ -117,6 +117,17 @@ package final class Connection {
     package func execute(_ sql: String) throws(StorageError) {
         let result = sqlite3_exec(handle, sql, nil, nil, nil)
         guard result == SQLITE_OK else { throw makeError(result, sql: sql) }
+    }
+
+    /// Runs SQL that may edit `sqlite_schema`, which is otherwise forbidden.
+    func executeMigration(_ sql: String) throws(StorageError) {
+        _ = etclite_sqlite_defensive(handle, 0)
+        defer {
+            // A failure may have skipped the migration's own reset.
+            try? execute("PRAGMA writable_schema = RESET")
+            _ = etclite_sqlite_defensive(handle, 1)
+        }
+        try execute(sql)
     }
 
     package func prepare(_ sql: String) throws(StorageError) -> Statement {

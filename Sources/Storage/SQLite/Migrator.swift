@@ -83,7 +83,7 @@ package enum Migrator {
     /// Runs and records a migration in the caller's transaction.
     package static func apply(_ migration: Migration, to connection: Connection) throws(StorageError) {
         try connection.execute("CREATE TABLE IF NOT EXISTS " + tableDefinition)
-        try connection.execute(migration.sql)
+        try connection.executeMigration(migration.sql)
         try connection.execute("PRAGMA application_id = \(migration.applicationID)")
         // A second copy of the number, for salvage. The upper half, "et", tells it from a value that an operator has
         // set.

@@ -11,6 +11,8 @@ package final class RowInserter {
     private let singleRow: Statement
     private let multiRow: Statement
     private let columns: Int32
+    /// Whether the rows end with the column `literals`, beyond the `columns` that were given.
+    package let hasLiterals: Bool
     private var expected = 0
     /// The number of rows bound to `multiRow` but not yet inserted; -1 when the next row uses `singleRow`.
     private var bound: Int32 = -1
@@ -21,9 +23,12 @@ package final class RowInserter {
     ///   - columns: The number of columns in the table. Each row supplies all of them.
     ///   - conflict: The upsert clause that follows the values. Without one, a failing row leaves the earlier rows in
     ///     the table, so that SQLite needs no statement journal. The caller must roll back after an error.
-    package init(_ connection: Connection, into table: String, columns: Int, onConflict conflict: String? = nil)
-        throws(StorageError)
-    {
+    package init(
+        _ connection: Connection, into table: String, columns: Int, hasLiterals: Bool = false,
+        onConflict conflict: String? = nil
+    ) throws(StorageError) {
+        self.hasLiterals = hasLiterals
+        let columns: Int = hasLiterals ? columns + 1 : columns
         let insert = conflict == nil ? "INSERT OR FAIL INTO" : "INSERT INTO"
         let row = "(" + Array(repeating: "?", count: columns).joined(separator: ", ") + ")"
         let rows = Array(repeating: row, count: Int(Self.rowsPerStatement)).joined(separator: ", ")

@@ -19,6 +19,9 @@ package struct AppliedBatchBuilder {
         _ entry: LogEntry, _ outcome: AppliedOutcome, of machine: StateMachine, nanoseconds: Int64 = 0
     ) {
         switch outcome {
+        case .membership(.format):
+            members = machine.members
+            authStores = machine.access
         case .membership: members = machine.members
         case .v2Auth, .v3Auth(.success(.done)): authStores = machine.access
         default: break

@@ -46,7 +46,8 @@ struct DigestSampler {
         var writer = ByteWriter()
         for member in members {
             writer.write(member.id.value)
-            writer.writeVarint((member.isLearner ? 1 : 0) | (member.isRemoved ? 2 : 0))
+            writer.writeVarint(
+                (member.isLearner ? 1 : 0) | (member.isRemoved ? 2 : 0) | (member.hasOperatorAlarm ? 4 : 0))
             // Until a member publishes its name, each initial member knows it by the name in its own --initial-cluster.
             writer.write(member.clientURLs.isEmpty ? [] : Array(member.name.utf8))
             for list in [member.peerURLs, member.clientURLs, member.alarms.map(\.rawValue)] {

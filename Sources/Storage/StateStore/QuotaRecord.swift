@@ -1,13 +1,14 @@
 import Glibc
 import Members
 import SQLite
+import StorageFiles
 
 /// The cap of the default quota under which a store has grown, and whether it is exempt from it.
 ///
-/// It is kept in the header of `tree.db`, so every copy of the file has it. See
+/// It is kept in `tree.db`, so every copy of the file has it. See
 /// docs/architecture/quota.md#exempt-stores.
 package struct QuotaRecord: Equatable, Sendable {
-    /// A size on a logarithmic scale of 15 bits, so that two fit in the header's field. One step is 0.14 %.
+    /// A size on a logarithmic scale of 15 bits, so that two fit in the 32 bits that format 1 has for them. One step is 0.14 %.
     private struct Size: Equatable {
         static let bits: Int64 = 15
         let steps: Int64
@@ -45,7 +46,7 @@ package struct QuotaRecord: Equatable, Sendable {
         }
     }
 
-    /// Decodes the header's field, whose sign is the exemption. Fails if it holds no record, or if the store has
+    /// Decodes the stored field, whose sign is the exemption. Fails if it holds no record, or if the store has
     /// outgrown it.
     init?(field: Int64, bytes: Int) {
         guard (1..<1 << (2 * Size.bits)).contains(abs(field)) else { return nil }
@@ -55,22 +56,27 @@ package struct QuotaRecord: Equatable, Sendable {
         isExempt = field < 0
     }
 
-    /// The header's field for a store of this size.
+    /// The stored field for a store of this size.
     func field(bytes: Int) -> Int64 { (isExempt ? -1 : 1) * (cap.steps << Size.bits | Size(bytes: bytes).steps) }
 }
 
 extension QuotaRecord {
     static func read(from connection: Connection) throws(StorageError) -> QuotaRecord? {
-        QuotaRecord(field: try connection.integer("PRAGMA user_version") ?? 0, bytes: try connection.bytesInUse())
+        let field: Int64? = try storedField(in: connection, format: Schema.format(of: connection))
+        return QuotaRecord(field: field ?? 0, bytes: try connection.bytesInUse())
     }
 
-    /// Runs at the end of a flush's transaction. A change of the size has dirtied the header's page already.
+    /// Runs at the end of a flush's transaction, which has dirtied the field's page already.
     func write(to connection: Connection, format: Int) throws(StorageError) {
-        // In later formats the field holds the schema number.
-        guard format == FormatVersion.initial else { return }
         let field = field(bytes: try connection.bytesInUse())
-        if try connection.integer("PRAGMA user_version") != field {
-            try connection.execute("PRAGMA user_version = \(field)")
-        }
+        guard try Self.storedField(in: connection, format: format) != field else { return }
+        try connection.execute(
+            format == FormatVersion.initial
+                ? "PRAGMA user_version = \(field)" : "UPDATE state SET quota_record = \(field)")
+    }
+
+    private static func storedField(in connection: Connection, format: Int) throws(StorageError) -> Int64? {
+        try connection.integer(
+            format == FormatVersion.initial ? "PRAGMA user_version" : "SELECT quota_record FROM state")
     }
 }

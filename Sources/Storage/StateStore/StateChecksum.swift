@@ -25,9 +25,14 @@ struct StateChecksum {
                 member.isLearner ? "1" : "0", member.isRemoved ? "1" : "0",
             ] { StateChecksum.add(text, to: &sum) }
             for alarm in member.alarms { StateChecksum.add(alarm.rawValue, to: &sum) }
+            if member.hasOperatorAlarm { StateChecksum.add("operator", to: &sum) }
         }
         if !access.v2.isUntouched { StateChecksum.add(access.v2, to: &sum) }
         if !access.v3.isUntouched { StateChecksum.add(access.v3, to: &sum) }
+        for (api, user, since) in access.readers.rows {
+            StateChecksum.add("reader \(api) \(since) \(user.count)", to: &sum)
+            sum.update(user)
+        }
         cachedPart = sum.value
     }
 

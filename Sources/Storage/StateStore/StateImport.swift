@@ -14,6 +14,7 @@ package final class StateImport {
     /// The v2 store. Changes to it record no events, because watchers of the old cluster do not carry over.
     package private(set) var tree: KeyTree<BufferedNodeTable>
     private var keys: MVCCStore<BufferedMVCCTable>
+    private var access: AuthStores?
     private let store: StateWriter
     private let reader: StateReader
     /// Serves as the applied index until `finish` supplies the real position.
@@ -56,7 +57,7 @@ package final class StateImport {
 
     /// Sets the users and roles of both APIs, and the members if they are given.
     package func set(_ access: AuthStores, members: [Member]? = nil) {
-        tree.table.setAccess(access)
+        self.access = access
         if let members { tree.table.setMembers(members) }
     }
 
@@ -129,6 +130,11 @@ package final class StateImport {
     ///
     /// - Parameter position: The last entry that the source store applied.
     package func finish(at position: LogPosition) throws(StorageError) {
+        if format >= FormatVersion.second {
+            access?.resetReaders(
+                keysIndex: Int64(clamping: tree.index), revision: max(keys.current, keys.table.latestRevision))
+        }
+        if let access { tree.table.setAccess(access) }
         try flush(at: LogPosition(index: max(position.index, Index(flushCount + 1)), term: max(position.term, 1)))
         try store.closeAsFile()
     }

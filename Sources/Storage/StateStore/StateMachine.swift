@@ -245,10 +245,15 @@ package final class StateMachine {
         tree.table.setMembers(members)
         // Formats and alarms are not part of the v2 store.
         if case .format(let next) = change {
+            if format < FormatVersion.second, next >= FormatVersion.second {
+                access.resetReaders(keysIndex: Int64(clamping: tree.index), revision: mvccStore.current)
+                bufferAuthChange()
+            }
             format = max(format, next)
             return .membership(change)
         }
         if case .alarm = change { return .membership(change) }
+        if case .operatorAlarm = change { return .membership(change) }
         // etcd keeps its membership in the v2 store, so the change consumes an index and a slot in the window.
         let index = tree.skipIndex()
         recordEvent(
@@ -274,6 +279,9 @@ package final class StateMachine {
         let before = access
         switch access.v2.apply(command) {
         case .success(let outcome):
+            if format >= FormatVersion.second {
+                access.updateReaders(after: command, from: before.v2, at: Int64(clamping: tree.index))
+            }
             if access != before { bufferAuthChange() }
             return .v2Auth(outcome)
         case .failure(let rejection): return .v2AuthRejected(rejection)
@@ -294,7 +302,9 @@ package final class StateMachine {
         guard access.v3.isRoot(Requester(entry.payload.client).user) else { return .denied }
         let before = access.v3
         let result = access.v3.apply(command)
-        if access.v3 != before { bufferAuthChange() }
+        guard access.v3 != before else { return .v3Auth(result) }
+        if format >= FormatVersion.second { access.updateReaders(after: command, from: before, at: mvccStore.current) }
+        bufferAuthChange()
         return .v3Auth(result)
     }
 

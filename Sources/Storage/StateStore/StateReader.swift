@@ -337,8 +337,9 @@ package final class StateReader {
 
     /// Ordered by id.
     package func members() throws(StorageError) -> [Member] {
+        let operatorAlarm: String = try Schema.format(of: connection) >= FormatVersion.second ? "operator_alarm" : "0"
         let rows = try connection.prepare(
-            "SELECT id, name, peer_urls, client_urls, learner, removed, alarms FROM members")
+            "SELECT id, name, peer_urls, client_urls, learner, removed, alarms, \(operatorAlarm) FROM members")
         defer { rows.reset() }
         var members: [Member] = []
         while try rows.step() {
@@ -351,6 +352,7 @@ package final class StateReader {
                 clientURLs: rows.text(3).split(separator: ",").map(String.init), isLearner: rows.integer(4) != 0,
                 isRemoved: rows.integer(5) != 0)
             member.alarms = rows.text(6).split(separator: ",").compactMap { Member.Alarm(rawValue: String($0)) }
+            member.hasOperatorAlarm = rows.integer(7) != 0
             members.append(member)
         }
         return members.sorted { $0.id < $1.id }
@@ -358,7 +360,7 @@ package final class StateReader {
 
     /// The v2 and v3 auth state.
     package func access() throws(StorageError) -> AuthStores {
-        AuthStores(v2: try V2AuthTables.read(from: connection), v3: try V3AuthTables.read(from: connection))
+        try AuthTables.read(from: connection)
     }
 
     /// The voters and learners at the applied position.

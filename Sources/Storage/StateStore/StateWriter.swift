@@ -30,7 +30,7 @@ package final class StateWriter {
     private var backlog = CheckpointBacklog()
     /// Changed by `setBudget`.
     package internal(set) var budget = SpaceBudget.unlimited
-    /// Stored by each flush. Nil leaves the stored one to become outdated, as release 1.1 does.
+    /// Stored by each flush. Nil leaves the stored one to become outdated.
     package var quotaRecord: QuotaRecord?
     /// The frame at which a reader blocked the last checkpoint.
     private var blockedAtFrame: Int?
@@ -43,14 +43,11 @@ package final class StateWriter {
     /// Read when the file was opened, and kept for `takeLeases` until the first flush.
     private var openedLeases: StoredLeases?
 
-    private let mvcc: MVCCWriter
+    private var inserters: StateInserters
     private var sweep: RevisionSweep
     private var values: ValueLog
-    private let insert: RowInserter
-    private let upsert: RowInserter
     private let delete: Statement
     private let deleteSubtree: Statement
-    private let insertEvent: Statement
     private let trimEvents: Statement
     private let selectEventRange: Statement
     private let saveState: Statement
@@ -98,19 +95,10 @@ package final class StateWriter {
         self.connection = connection
         self.maxV2Events = maxV2Events
         values = try ValueLog(connection)
-        mvcc = try MVCCWriter(connection)
+        inserters = try StateInserters(connection, format: Schema.format(of: connection))
         sweep = try RevisionSweep(connection)
-        insert = try RowInserter(connection, into: "nodes", columns: 8)
-        upsert = try RowInserter(
-            connection, into: "nodes", columns: 8,
-            onConflict: """
-                ON CONFLICT(parent, name) DO UPDATE SET dir = excluded.dir, value = excluded.value, created = excluded.created,
-                    modified = excluded.modified, expiration = excluded.expiration, value_index = excluded.value_index
-                """)
         delete = try connection.prepare("DELETE FROM nodes WHERE parent = ? AND name = ?")
         deleteSubtree = try connection.prepare("DELETE FROM nodes WHERE parent = ?1 OR (parent >= ?2 AND parent < ?3)")
-        insertEvent = try connection.prepare(
-            "INSERT INTO events VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)")
         trimEvents = try connection.prepare("DELETE FROM events WHERE \"index\" < ?")
         selectEventRange = try connection.prepare(StateReader.eventRangeSQL)
         saveState = try connection.prepare(
@@ -190,11 +178,10 @@ package final class StateWriter {
                 try trimEvents.run(with: Int64(clamping: buffer.oldestEvent))
             }
             if let members = buffer.members { try put(members) }
-            if let access = buffer.access {
-                try V2AuthTables.write(access.v2, into: connection)
-                try V3AuthTables.write(access.v3, into: connection)
+            if buffer.access != nil || newState.format > state.format {
+                try AuthTables.write(nextAccess, into: connection, format: newState.format)
             }
-            if let changes { try mvcc.write(changes) }
+            if let changes { try inserters.mvcc.write(changes) }
             try saveState.bind(12, buffer.timeline.map { Int64($0) })
             try put(newState, next, leases: changes?.leasesChecksum ?? leasesChecksum)
             try quotaRecord?.write(to: connection, format: newState.format)
@@ -217,6 +204,7 @@ package final class StateWriter {
             try Migrator.apply(migration, to: connection)
             Failpoint.hit("tree.migrated")
         }
+        if format > inserters.format { inserters = try StateInserters(connection, format: format) }
     }
 
     /// Deletes one batch of compacted MVCC rows in its own transaction. The total cost depends on the changes since the
@@ -339,6 +327,7 @@ package final class StateWriter {
         func isNew(_ positions: LastChanges.Indexes) -> Bool { isFirstTime && changes[positions.first].isNew }
         let rows = newest.filter { changes[$0.last].node != nil && !changes[$0.last].path.isRoot }
         let new = rows.count(where: isNew)
+        let (insert, upsert): (RowInserter, RowInserter) = (inserters.newNode, inserters.node)
         insert.expect(new)
         upsert.expect(rows.count - new)
         for positions in newest {
@@ -359,7 +348,7 @@ package final class StateWriter {
         let parent = path.bytes[..<slash]
         let name = path.bytes[(slash + 1)...]
         let valueIndex = try isNew ? values.put(new: node) : values.put(node, parent: parent, name: name, references)
-        let inserter = isNew ? insert : upsert
+        let inserter = isNew ? inserters.newNode : inserters.node
         let (row, before) = inserter.next()
         try row.bind(before + 1, text: parent)
         try row.bind(before + 2, text: name)
@@ -369,11 +358,20 @@ package final class StateWriter {
         try row.bind(before + 6, Int64(bitPattern: node.modified))
         try row.bind(before + 7, node.expiration)
         try row.bind(before + 8, valueIndex)
+        if inserter.hasLiterals {
+            var literals: Literals = Literals(key: path.bytes, value: node.value)
+            if literals.contains(.key) {
+                if !Literals.isText(Array(parent), isValue: false) { literals.insert(.parent) }
+                if !Literals.isText(Array(name), isValue: false) { literals.insert(.name) }
+            }
+            try row.bind(before + 9, literals.rawValue)
+        }
         try inserter.insert()
     }
 
     private func put(_ event: Event, _ references: ValueLog.References) throws(StorageError) {
         let indexes = try values.put(event, references)
+        let insertEvent: Statement = inserters.event.next().0
         try insertEvent.bind(1, Int64(bitPattern: event.index))
         try insertEvent.bind(2, Int64(event.action.rawValue))
         try insertEvent.bind(3, text: event.path.bytes)
@@ -394,12 +392,19 @@ package final class StateWriter {
         try insertEvent.bind(14, event.isRefresh ? 1 : 0)
         try insertEvent.bind(15, indexes.value)
         try insertEvent.bind(16, indexes.previous)
+        if inserters.event.hasLiterals {
+            let literals: Literals = Literals(
+                key: event.path.bytes, value: event.node.value, previousValue: event.previous?.value)
+            try insertEvent.bind(17, literals.rawValue)
+        }
         try insertEvent.run()
     }
 
     private func put(_ members: [Member]) throws(StorageError) {
         try connection.execute("DELETE FROM members")
-        let row = try connection.prepare("INSERT INTO members VALUES (?, ?, ?, ?, ?, ?, ?)")
+        let row = try connection.prepare(
+            "INSERT INTO members(id, name, peer_urls, client_urls, learner, removed, alarms) VALUES (?, ?, ?, ?, ?, ?, ?)"
+        )
         for member in members {
             try row.bind(1, text: member.id.description)
             try row.bind(2, text: member.name)
@@ -409,6 +414,9 @@ package final class StateWriter {
             try row.bind(6, member.isRemoved ? 1 : 0)
             try row.bind(7, text: member.alarms.map(\.rawValue).joined(separator: ","))
             try row.run()
+            if member.hasOperatorAlarm {
+                try connection.execute("UPDATE members SET operator_alarm = 1 WHERE id = '\(member.id)'")
+            }
         }
     }
 

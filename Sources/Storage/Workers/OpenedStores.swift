@@ -45,6 +45,7 @@ package struct OpenedStores: @unchecked Sendable {
             logEvent(.verifyingStateDatabase(file: directory.stateDatabase))
         }
         try Verification.quickCheck(log: log, stateWriter: stateWriter)
+        try Schema.requireMigratable(stateWriter.connection, Schema.state)
         if !hadStateDatabase, !isNew, log.tail.position.index > 0 { logEvent(.treeRebuilt(from: 1)) }
         if configuration.startupVacuumBytes > 0 {
             try stateWriter.vacuum(ifFreeBytesReach: configuration.startupVacuumBytes)
@@ -60,7 +61,6 @@ package struct OpenedStores: @unchecked Sendable {
             maxHashedSubtreeNodes: ApplyWorker.maxInlineHashNodes, leases: stateWriter.takeLeases())
         stateMachine.maxResponseBytes = configuration.maxResponseBytes
         stateMachine.responseSlackBytes = configuration.maxResponseBytes
-        try log.migrate(to: stateWriter.state.format)
         if configuration.checksStateAtStart { try StateCheck.run(in: directory) }
         return OpenedStores(
             directory: directory, log: log, stateWriter: stateWriter, stateReader: stateReader,
@@ -72,6 +72,7 @@ package struct OpenedStores: @unchecked Sendable {
         -> StoredReplica
     {
         try applyCommittedRemovals(logEvent)
+        try log.migrate(to: stateMachine.state.format)
         // The quota needs the size before the first flush, which a full disk may prevent.
         try stateWriter.measureSize()
         let applied = stateMachine.applied.index
@@ -79,11 +80,13 @@ package struct OpenedStores: @unchecked Sendable {
             hardState: log.hardState, terms: try log.termRuns(),
             changes: try log.configurationChanges(applied: applied),
             unapplied: try log.membershipEntries(after: applied), bytes: try log.bytesUsed())
-        return StoredReplica(
+        var stored: StoredReplica = StoredReplica(
             member: log.identity.member, cluster: log.identity.cluster, log: contents,
             state: AppliedState(stateMachine),
             durable: stateWriter.durable.index,
             isDiverged: isDiverged)
+        stored.isNewCluster = MarkerFile.newCluster.exists(in: directory)
+        return stored
     }
 
     private static func requireNoV2Keys(in reader: StateReader) throws(StorageError) {

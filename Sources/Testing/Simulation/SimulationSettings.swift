@@ -7,6 +7,7 @@ package struct SimulationSettings: Sendable {
     package var members = 3
     /// Whether a learner joins at the start, and stays one until the calm phase. Never drawn from the seed.
     package var keepsLearner = false
+    package var formatChange: FormatChange = .never
     package var core = CoreSettings()
     /// In microseconds, like all durations here unless stated otherwise.
     package var networkDelay: ClosedRange<UInt64> = 100...2_000
@@ -157,6 +158,7 @@ package struct SimulationSettings: Sendable {
         indexReaders = random.pick([0, 1, 1])
         archiveStorage = random.pick([.directory, .directory, .directory, .bucket, .bucket, .writeOnceBucket])
         history = history.map(archiveStorage.applied)
+        formatChange = random.pick([.never, .atStart, .atStart, .byOperator, .byOperator])
     }
 
     /// Makes all members record their history and feed one archive.
@@ -169,6 +171,15 @@ package struct SimulationSettings: Sendable {
         settings.maxBytes = maxBytes
         history = storage.applied(to: settings)
     }
+}
+
+/// How the cluster, which starts in format 1, gets format 2.
+package enum FormatChange: Sendable {
+    case never
+    /// By itself, as a new cluster.
+    case atStart
+    /// The operator finalizes it at some point among the faults.
+    case byOperator
 }
 
 /// The faults that the simulator injects. The case names are the values of `--faults`.

@@ -70,5 +70,8 @@ struct KubernetesTests {
                 try kubernetes.names("pods,replicasets").isEmpty
             },
             "\(kubernetes.log)")
+
+        try leader.stop()
+        #expect(try SQLViewTests.checkViews(of: leader.directory, in: testDir).contains("history v3_keys v3_revisions"))
     }
 }

@@ -69,6 +69,81 @@ struct LiveHistoryAccessTests {
         #expect(try member.inspect("--user", "alice:a", "history", "/", "--prefix").changes().isEmpty)
     }
 
+    @Test(arguments: [1, 2])
+    func aV3UserSeesNothingFromBeforeItsPermissionsThatIsCompacted(format: Int) throws {
+        var files = try GoldenFiles(of: "1.3")
+        let server = try files.serve(format == 1 ? "imported" : "new", "--bcrypt-cost=4")
+        defer { server.kill() }
+        func run(_ user: String, _ command: String) throws -> Run {
+            try files.run("etclitectl --user \(user) \(command) 2>&1")
+        }
+        let v3 = V3JSONClient(port: server.port)
+        let secret = try #require(try v3.put("/app/k", "old-secret"))
+        let granted = try #require(try v3.put("/app/k", "first"))
+        let deleted = try #require(
+            try v3.call("kv/deleterange", ["key": V3JSONClient.base64("/app/k")]).flatMap(V3JSONClient.revision))
+        for words in Self.v3Accounts {
+            try #require(try files.run("etclitectl " + words.joined(separator: " ")).succeeded)
+        }
+        for value in ["second", "third", "fourth"] { try #require(try run("root:r", "put /app/k \(value)").succeeded) }
+        #expect(try run("alice:a", "history /app/k").text.contains("old-secret"), "so does get --rev")
+
+        try #require(try run("root:r", "compaction \(deleted + 3)").succeeded)
+        let history = try run("alice:a", "history /app/k")
+        #expect(
+            history.succeeded && !history.text.contains("old-secret") && !history.text.contains("first"),
+            "\(history.text)")
+        #expect(history.text.contains("second") == (format == 2))
+        for command in [
+            "history /app/k --since @\(secret)", "history /app/k --since '1d ago'", "history /app/k --since 1",
+            "history /app/k --until @\(granted)", "diff /app/ --from @\(granted)",
+            "revert /app/ --to @\(secret) --dry-run",
+        ] {
+            let denied = try run("alice:a", command)
+            #expect(
+                !denied.succeeded && denied.text.contains("only from @") && !denied.text.contains("fourth"),
+                "\(command): \(denied.text)")
+        }
+        #expect(try run("alice:a", "diff /app/ --from @\(deleted)").succeeded == (format == 2))
+        #expect(try run("root:r", "history /app/k").text.contains("old-secret"))
+
+        try server.stop()
+        try server.restart()
+        #expect(try run("alice:a", "history /app/k").text.contains("second") == (format == 2))
+        try #require(try run("root:r", "role grant-permission app read /other").succeeded)
+        #expect(try !run("alice:a", "history /app/k").text.contains("second"))
+    }
+
+    @Test func aV2UserSeesNothingFromBeforeItsPermissionsThatNoEventHas() throws {
+        let member = try member(["--v2-max-events", "3"])
+        for value in ["old-secret", "first"] { try member.v2.put("/app/k", value) }
+        for (path, json) in [
+            ("users/root", #"{"user":"root","password":"r"}"#),
+            ("roles/app", #"{"role":"app","permissions":{"kv":{"read":["/app/*"]}}}"#),
+            ("users/alice", #"{"user":"alice","password":"a","roles":["app"]}"#), ("enable", ""),
+        ] {
+            try #require(try member.v2.request("PUT", "/v2/auth/" + path, json: json).isSuccess)
+        }
+        func history(_ arguments: String...) throws -> InspectOutput {
+            try InspectOutput(port: member.server.port, arguments + ["history", "/app/k", "--v2"])
+        }
+        #expect(try history("-u", "alice:a").changes().contains("set /app/k old-secret first"))
+        for number in 1...5 { try member.v2.put("/app/k", "\(number)") }
+        for user in [["-u", "alice:a"], []] {
+            let changes = try InspectOutput(port: member.server.port, user + ["history", "/app/k", "--v2"]).changes()
+            #expect(changes.first == "set /app/k first 1" && changes.count == 5)
+        }
+        #expect(try history("-u", "root:r").changes().count == 8)
+        #expect(try history("-u", "alice:a").run.text.contains("may not see the earlier history"))
+        // Writes may have moved the start since the client asked for it.
+        for (option, status) in [("", 401), (#","skipsHidden":true"#, 200)] {
+            let body = #"{"key":"L2FwcC9r","after":0,"upTo":9,"acceptsPacked":true\#(option)}"#
+            let page = try member.v2.request("POST", "/etclite/inspect/v2/changes", json: body)
+            #expect(page.status == status && (status == 401 || page.text.contains(#""packed":"""#)), "\(page.text)")
+        }
+        #expect(try member.inspect("-u", "alice:a", "diff", "--from", "0", "--v2").fails(saying: "only from @"))
+    }
+
     @Test func aV2UserOrGuestSeesOnlyWhatTheyMayReadAndNoHiddenNames() throws {
         let member = try member()
         for (path, json) in [

@@ -42,7 +42,7 @@ struct FailpointTests {
     private static let importFailpoints = ["import.prepared", "import.set-aside", "import.voted", "import.logged"]
     /// `RecorderTests` and `UndeleteTests` cover these.
     private static let undoFailpoints = ["record.listed-key", "record.set-aside", "undelete.after-stage"]
-    /// Only a newer release reaches this one, in tools/release-tests/upgrade.
+    /// `FormatUpgradeTests` covers this one.
     private static let upgradeFailpoints = ["tree.migrated"]
     /// Tests/Models/auto_join.py and root_password.py cover these.
     private static let joinFailpoints = [

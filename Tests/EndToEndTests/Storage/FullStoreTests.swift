@@ -95,28 +95,14 @@ struct FullStoreTests {
 
     @Test func othersClearTheAlarmOfAMemberThatIsDown() throws {
         let testDir = try TestDirectory()
-        let disks = try ["a", "b"].map { try SmallDisk.mount(testDir("disk-" + $0), megabytes: 28) }
-        defer { extendLifetime(disks) }
-        let directories = ["a": disks[0].path + "/data", "b": disks[1].path + "/data"]
-        let cluster = try LocalCluster(["a", "b", "c"], in: testDir, directories: directories)
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
+        try cluster["a"].flags += ["--quota-backend-bytes", "2000000"]
         try cluster.start()
+        try fillUntilAlarm(through: cluster["a"].port)
         let port = try cluster["c"].port
-        for _ in 0..<20 { try #require(try put(through: port)) }
-        let isShort = try eventually(within: 90) {
-            // Other files take the space step by step, so that the members can still write their alarms.
-            for disk in disks {
-                _ = try Run("sh", ["-c", "head -c 100000 /dev/zero >>\(disk.path)/filler; sleep 0.05"])
-            }
-            return try Files.exists(cluster["c"].directory + "/member/nospace")
-        }
-        try #require(isShort)
-        // The members reclaim some space, which must not end the shortage.
-        for disk in disks { _ = try Run("fallocate", ["-l", "2M", disk.path + "/more"]) }
-        let id = try #require(UInt64(try cluster["a"].id(), radix: 16))
-        let alarm = ["action": "ACTIVATE", "alarm": "NOSPACE", "memberID": "\(id)"]
-        try #require(try V3JSONClient(port: port).call("maintenance/alarm", alarm) != nil)
+        #expect(
+            try !eventually(within: 1) { try put(through: port) }, "the alarm is that member's to clear while it runs")
         try cluster["a"].kill()
-        for name in ["/filler", "/more"] { Files.remove(disks[1].path + name) }
         #expect(try eventually(within: 60) { try put(through: port) })
     }
 
@@ -136,20 +122,11 @@ struct FullStoreTests {
         let disk = try SmallDisk.mount(testDir("disk"), megabytes: 32)
         defer { extendLifetime(disk) }
         let server = try Server(disk.path + "/data")
-        let marker = server.directory + "/member/nospace"
         try fillUntilAlarm(through: server.port)
-        #expect(eventually { Files.exists(marker) })
         server.kill()
         #expect(try Run("mount", ["-o", "remount,size=200m", disk.path]).succeeded)
         try server.restart()
         #expect(try eventually { try put(through: server.port) })
-        #expect(eventually { !Files.exists(marker) })
-
-        // As after a crash just after the alarm has ended, or if the other members have cleared it.
-        server.kill()
-        try Data().write(to: URL(fileURLWithPath: marker))
-        try server.restart()
-        #expect(eventually { !Files.exists(marker) })
 
         let client = V3JSONClient(port: server.port)
         let id = try #require(try client.call("maintenance/status", [:])?["leader"])

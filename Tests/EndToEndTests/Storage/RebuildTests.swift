@@ -9,7 +9,11 @@ struct RebuildTests {
     /// Dumps the rows of `tree.db` as SQL literals. `withState: false` omits the `state` columns that a server start
     /// changes.
     private func rows(_ directory: String, withState: Bool = true) throws -> String {
-        let state = withState ? "select * from state;" : "select keys_index, state_hash from state;"
+        // The quota's record is about one member's disk.
+        let columns = try Program.sqlite3(
+            directory + "/member/tree.db",
+            "select group_concat(name) from pragma_table_info('state') where name <> 'quota_record'")
+        let state = "select \(withState ? columns.text : "keys_index, state_hash") from state;"
         let run = try Program.sqlite3(
             directory + "/member/tree.db",
             "\(state) select * from nodes order by parent, name; select * from events order by \"index\"; "

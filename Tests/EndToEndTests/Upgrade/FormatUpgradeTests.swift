@@ -4,7 +4,7 @@ import RaftLog
 import StorageFiles
 import Testing
 
-/// The cases that need only one program. `tools/release-tests/upgrade` runs two.
+/// The cases that need only one program. `tools/release test-previous` runs two.
 @Suite("Format upgrades", .blocking)
 struct FormatUpgradeTests {
     private let testDir: TestDirectory
@@ -40,6 +40,87 @@ struct FormatUpgradeTests {
         }
     }
 
+    /// A stopped member as release 1.3 leaves it: in format 1, and without the marker of a new cluster.
+    private func upgradedServer() throws -> Server {
+        let files = try GoldenFiles(of: "1.3")
+        try #require(try files.run("cp -a imported \(testDir("data"))").succeeded)
+        return try Server(testDir("data"))
+    }
+
+    private func format(at port: UInt16) throws -> String {
+        try HTTPClient(port: port).request("GET", "/etclite/format").text
+    }
+
+    @Test func soleMemberOfANewClusterServesInFormat2AndEveryViewFollowsWithoutARestart() throws {
+        let server = try Server(testDir("data"))
+        #expect(try format(at: server.peerPort) == "2")
+        try Program.skipUnlessInstalled("sqlite3")
+        #expect(try Program.sqlite3(server.directory + "/member/tree.db", "select size from v3_keys").succeeded)
+        try #require(try V3JSONClient(port: server.port).put("k", "four") != nil)
+        for (file, view) in [("tree.db", "v3_keys"), ("log.db", "entries")] {
+            let query = "select size from \(view) where key = 'k'"
+            #expect(try eventually { try Program.sqlite3(server.directory + "/member/" + file, query).text == "4\n" })
+        }
+    }
+
+    @Test func newClusterFinalizesItselfOnceAllMembersRun() throws {
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
+        for name in ["a", "b"] { try cluster[name].spawn() }
+        try cluster["a"].awaitReady()
+        #expect(try format(at: cluster["a"].listenPeerPort) == "1")
+        // Only a follower knows that the cluster is new, as if the other had begun with release 1.3.
+        try cluster["a"].stop()
+        Files.remove(try cluster["a"].directory + "/member/new-cluster")
+        try cluster["a"].start()
+        try cluster.moveLeader(to: cluster["a"])
+        try cluster["c"].start()
+        #expect(
+            try !Files.exists(cluster["c"].directory + "/member/new-cluster"),
+            "it might have joined an upgraded cluster")
+        for member in cluster.members { #expect(try eventually { try format(at: member.listenPeerPort) == "2" }) }
+        try cluster.stopAndExpectNoViolations()
+    }
+
+    @Test func upgradedMemberWaitsForTheOperatorAndSurvivesAKillWithinItsMigration() throws {
+        let server = try upgradedServer()
+        let status = try Run(Program.client, ["--endpoints", "127.0.0.1:\(server.port)", "status", "--check"])
+        #expect(status.succeeded, "\(status.text)")
+        #expect(try ctl(server, "status").contains("etclitectl upgrade finalize"))
+
+        try #require(
+            try V3JSONClient(port: server.port).call("maintenance/alarm", ["action": "ACTIVATE", "alarm": "NOSPACE"])
+                != nil)
+        #expect(try ctl(server, "upgrade finalize --yes").contains("NOSPACE alarm is raised"))
+        #expect(try server.client().request("POST", "/etclite/upgrade", json: #"{"format":2}"#).status == 400)
+        _ = try ctl(server, "alarm disarm")
+        _ = try ctl(server, "snapshot save \(testDir("before.db"))")
+        try server.stop()
+        try server.restart(environment: ["ETCLITE_FAILPOINT": "tree.migrated"])
+        #expect(try format(at: server.peerPort) == "1")
+        _ = try ctl(server, "upgrade finalize --yes")
+        try #require(server.child.wait(seconds: 60) != nil)
+        try server.restart()
+        #expect(try format(at: server.peerPort) == "2" && ctl(server, "get /etcd/a") == "/etcd/a\ntwo\n")
+        #expect(try !ctl(server, "status").contains("finalize"))
+
+        _ = try ctl(server, "snapshot save \(testDir("after.db"))")
+        for (name, expected) in [("before", "1"), ("after", "2")] {
+            try #require(
+                try Program.etcliteutl("restore", testDir(name + ".db"), "--data-dir", testDir(name)).succeeded)
+            let restored = try Server(testDir(name))
+            #expect(try format(at: restored.peerPort) == expected)
+        }
+    }
+
+    @Test func operatorsTableThatTheMigrationNeedsStopsTheMemberWhileItCanStillGoBack() throws {
+        let server = try upgradedServer()
+        try server.stop()
+        try ExternalEdit.run("CREATE TABLE Readers(name)", on: server.directory + "/member/tree.db")
+        try server.respawn()
+        #expect(
+            server.child.wait(seconds: 60) == .exit(1) && server.log.contains("has the table Readers"), "\(server.log)")
+    }
+
     @Test func statusListsEveryMemberAndFinalizeNeedsSupportAndRoot() throws {
         let server = try Server(testDir("data"), flags: ["--bcrypt-cost", "4"])
         func finalize() throws -> Int {
@@ -50,11 +131,11 @@ struct FormatUpgradeTests {
         #expect(try ctl(server, "upgrade rollback").contains("unknown command"))
         _ = try ctl(server, "member add absent --learner --peer-urls http://127.0.0.1:1")
         #expect(try ctl(server, "upgrade status").contains("not connected"))
-        #expect(try ctl(server, "upgrade status -w json").hasPrefix(#"{"format":1,"target":1,"members":[{"id":"#))
+        #expect(try ctl(server, "upgrade status -w json").hasPrefix(#"{"format":2,"target":2,"members":[{"id":"#))
         for line in ["user add root:a", "user add bob:b", "auth enable"] { _ = try ctl(server, line) }
         #expect(try finalize() == 401)
         #expect(try ctl(server, "--user bob:b upgrade status").contains("permission denied"))
-        #expect(try ctl(server, "--user root:a upgrade status").contains("The cluster has format 1."))
+        #expect(try ctl(server, "--user root:a upgrade status").contains("The cluster has format 2."))
     }
 
     @Test func newerEtcdClusterVersionDoesNotBlockRollback() throws {

@@ -44,6 +44,33 @@ struct GoldenFileTests {
         #expect(!Files.exists(files.directory(name + "/member/needs-healing")))
     }
 
+    @Test(arguments: ["1.0", "1.1", "1.2", "1.3"])
+    func releasedDirectoryIsFinalizedWithAllItsContents(release: String) throws {
+        try Program.skipUnlessInstalled("sqlite3")
+        var files = try GoldenFiles(of: release)
+        let server = try files.serve("killed")
+        files.environment["ETCDCTL_USER"] = "root:secret"
+        let contents = """
+            etclitectl get '' --prefix && etclitectl history '' --prefix --json && etclitectl history / --prefix --v2 --json &&
+            etclitectl user get reader --detail && etclitectl lease list && sqlite3 -readonly killed/member/tree.db \
+            'SELECT key, value, version, lease FROM v3_keys; SELECT key, value, expiration, parent, name FROM v2_keys;
+            SELECT * FROM v3_permissions; SELECT * FROM v2_permissions'
+            """
+        #expect(
+            try files.run("etclitectl member remove $(etclitectl member list | grep 'true$' | cut -d , -f 1)").succeeded
+        )
+        let before = try files.run(contents)
+        #expect(try files.run("etclitectl upgrade status").text.contains("has format 1"))
+        #expect(try files.run("etclitectl upgrade finalize --yes").text.contains("has format 2"))
+        #expect(try before.succeeded && files.run(contents).text == before.text, "\(before.text)")
+        try server.stop()
+        let sizes = "sqlite3 -readonly %/member/tree.db \"SELECT size FROM v3_keys WHERE key = '/app/binary'\""
+        #expect(try files.run("etcliteutl verify killed >&2 && " + sizes.replacing("%", with: "killed")).text == "2\n")
+        #expect(
+            try files.run("etcliteutl salvage killed --into new >&2 && " + sizes.replacing("%", with: "new")).text
+                == "2\n")
+    }
+
     @Test(arguments: Golden.releases)
     func releasedPlanFinishesItsRevert(release: String) throws {
         var files = try GoldenFiles(of: release)
@@ -99,7 +126,9 @@ struct GoldenFileTests {
 
     @Test func releasedMarkersAreUnderstood() throws {
         let markers = Set(MarkerFile.allCases.map { $0.path(in: DataDirectory(path: ".")) })
-        #expect(try Golden.brokenFacts("markers", ["empty files": markers]) == [])
+        // An alarm itself tells what `nospace` did, so that file is ignored.
+        let ignored = ["1.3, empty files: ./member/nospace"]
+        #expect(try Golden.brokenFacts("markers", ["empty files": markers]) == ignored)
     }
 
     @Test func releasedMigrationsAreUnchanged() throws {

@@ -78,7 +78,7 @@ struct GoldenInterfaceTests {
         for (file, migrations) in [("log.db", Schema.log), ("tree.db", Schema.state), ("segment", Schema.history)] {
             let connection = try Connection(":memory:", as: .scratch)
             defer { connection.close() }
-            for migration in migrations { try connection.execute(migration.sql) }
+            _ = try Migrator.migrate(connection, migrations, upTo: .max)
             try connection.forEachRow(
                 "SELECT s.name, c.cid, c.name FROM sqlite_schema s, pragma_table_info(s.name) c WHERE s.type = 'view'"
             ) { table["\(file) \($0.text(0))", default: []].insert("\($0.integer(1)) \($0.text(2))") }

@@ -1,4 +1,5 @@
 import Codec
+import Members
 import Raft
 import Testing
 
@@ -9,14 +10,17 @@ struct QuotaAlarmTests {
     @Test("The alarm is raised above the quota, proposed once, and cleared with some space to spare")
     func alarmIsRaisedAboveQuotaAndClearedWithHysteresis() {
         var quota = Quota(maxBytes: 1600, isStrict: false)
-        #expect(quota.requiredAlarmState(inUse: 1600, isRaised: false) == nil)
-        #expect(quota.requiredAlarmState(inUse: 1601, isRaised: false) == true)
-        #expect(quota.requiredAlarmState(inUse: 1700, isRaised: false) == nil, "the change is in flight")
+        #expect(quota.requiredAlarmState(inUse: 1600, isRaised: false, mayClear: false) == nil)
+        #expect(quota.requiredAlarmState(inUse: 1601, isRaised: false, mayClear: false) == true)
+        #expect(
+            quota.requiredAlarmState(inUse: 1700, isRaised: false, mayClear: false) == nil, "the change is in flight")
         quota.alarmChangeCompleted()
-        #expect(quota.requiredAlarmState(inUse: 1700, isRaised: false) == true, "the previous proposal had no effect")
+        #expect(
+            quota.requiredAlarmState(inUse: 1700, isRaised: false, mayClear: false) == true,
+            "the previous proposal had no effect")
         quota.alarmChangeCompleted()
-        #expect(quota.requiredAlarmState(inUse: 1501, isRaised: true) == nil)
-        #expect(quota.requiredAlarmState(inUse: 1500, isRaised: true) == false)
+        #expect(quota.requiredAlarmState(inUse: 1501, isRaised: true, mayClear: true) == nil)
+        #expect(quota.requiredAlarmState(inUse: 1500, isRaised: true, mayClear: true) == false)
     }
 
     @Test(
@@ -26,23 +30,23 @@ struct QuotaAlarmTests {
         var quota = Quota(maxBytes: 1600, isStrict: false)
         #expect(quota.mayGrow(by: 100, inUse: 1500) == true)
         #expect(quota.mayGrow(by: bytes, inUse: 1000) == false)
-        #expect(quota.requiredAlarmState(inUse: 1000, isRaised: false) == true)
+        #expect(quota.requiredAlarmState(inUse: 1000, isRaised: false, mayClear: false) == true)
         quota.alarmChangeCompleted()
-        #expect(quota.requiredAlarmState(inUse: UInt64(clearedAt + 1), isRaised: true) == nil)
-        #expect(quota.requiredAlarmState(inUse: UInt64(clearedAt), isRaised: true) == false)
+        #expect(quota.requiredAlarmState(inUse: UInt64(clearedAt + 1), isRaised: true, mayClear: true) == nil)
+        #expect(quota.requiredAlarmState(inUse: UInt64(clearedAt), isRaised: true, mayClear: true) == false)
     }
 
     @Test func rejectionOfANearlyFullStoreRaisesAlarmEvenIfTheEstimateHasDipped() {
         var quota = Quota(maxBytes: 1600, isStrict: false)
         #expect(quota.mayGrow(by: 100, inUse: 1550) == false)
-        #expect(quota.requiredAlarmState(inUse: 900, isRaised: false) == true)
+        #expect(quota.requiredAlarmState(inUse: 900, isRaised: false, mayClear: false) == true)
     }
 
     @Test("A strict alarm stays until it is disarmed, and returns if the store is still full")
     func strictAlarmStaysUntilDisarmed() {
         var quota = Quota(maxBytes: 1600, isStrict: true)
-        #expect(quota.requiredAlarmState(inUse: 0, isRaised: true) == nil)
-        #expect(quota.requiredAlarmState(inUse: 1601, isRaised: false) == true)
+        #expect(quota.requiredAlarmState(inUse: 0, isRaised: true, mayClear: true) == nil)
+        #expect(quota.requiredAlarmState(inUse: 1601, isRaised: false, mayClear: false) == true)
     }
 
     @Test(
@@ -56,6 +60,24 @@ struct QuotaAlarmTests {
         capacities.record(1, of: MemberID(99), at: .zero)
         #expect(
             capacities.quota(in: Configuration(voters: voters, learners: [MemberID(99)]), heardSince: .zero) == quota)
+    }
+
+    @Test func quotaNeverClearsAnAlarmThatAnOperatorHasRaisedOrTakenOver() {
+        let id = MemberID(1)
+        func alarms(after changes: MembershipChange...) -> [Member.Alarm] {
+            changes.reduce([Member(id: id, peerURLs: [])]) { MembershipRules.applying($1, to: $0) }[0].activeAlarms
+        }
+        let (raise, clear) = (
+            MembershipChange.alarm(id, .noSpace, isRaised: true), MembershipChange.alarm(id, .noSpace, isRaised: false)
+        )
+        let (hold, disarm) = (
+            MembershipChange.operatorAlarm(id, isRaised: true), MembershipChange.operatorAlarm(id, isRaised: false)
+        )
+        #expect(alarms(after: raise, clear) == [] && alarms(after: raise, disarm) == [])
+        #expect(alarms(after: hold, raise, clear) == [.noSpace] && alarms(after: raise, hold, clear) == [.noSpace])
+        #expect(alarms(after: hold, disarm, raise, clear) == [])
+        #expect(alarms(after: raise, .remove(id)) == [] && alarms(after: hold, .remove(id)) == [.noSpace])
+        #expect(MembershipRules.rejection(of: disarm, in: [Member(id: id, peerURLs: [], isRemoved: true)]) == nil)
     }
 
     @Test func smallDiskSetsTheQuotaOnceALargeOneIsDown() {
@@ -96,10 +118,13 @@ struct QuotaAlarmTests {
         #expect(replica.alarms.reportedCapacity >> 20 == 87)
     }
 
-    @Test("Without a quota, the alarm is never changed")
-    func zeroQuotaNeverChangesAlarm() {
+    @Test("Without a quota, the alarm is never raised, and one that an earlier quota has left is cleared")
+    func zeroQuotaOnlyClearsAlarm() {
         var quota = Quota(maxBytes: 0, isStrict: false)
-        #expect(quota.requiredAlarmState(inUse: .max, isRaised: false) == nil)
-        #expect(quota.requiredAlarmState(inUse: 5, isRaised: true) == nil, "the operator raised this alarm")
+        #expect(quota.requiredAlarmState(inUse: .max, isRaised: false, mayClear: false) == nil)
+        #expect(
+            quota.requiredAlarmState(inUse: 5, isRaised: true, mayClear: false) == nil, "the operator raised this alarm"
+        )
+        #expect(quota.requiredAlarmState(inUse: 5, isRaised: true, mayClear: true) == false)
     }
 }

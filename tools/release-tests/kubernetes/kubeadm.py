@@ -96,7 +96,7 @@ def new_flag_reaches_the_members(operator):
 
 
 def upgrade_changes_the_image(operator):
-    """The same program under another tag. tools/release-tests/upgrade tests two different ones."""
+    """The same program under another tag. tools/release-tests/previous_release.py tests two different ones."""
     change, status = documented("Upgrade etclite")
     operator.settings.append("tag=199.0.0\n")
     for node in operator.nodes:

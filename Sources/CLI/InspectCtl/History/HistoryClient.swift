@@ -33,6 +33,8 @@ final class HistoryClient: HistorySource {
     /// The endpoints that have not been asked yet.
     private var candidates: [V3.Endpoint] = []
     private let console: Console
+    /// Whether the next page of changes is the first of a listing that names no start.
+    private var skipsHidden: Bool = false
     /// The nanoseconds by which the cluster's time of day is at most ahead of this host's; 0 unless they certainly
     /// differ.
     private var clockDifference: Int128 = 0
@@ -142,6 +144,12 @@ final class HistoryClient: HistorySource {
 
     func note(_ text: String) { console.errorLine("note: " + text) }
 
+    func listFromEarliest() {
+        skipsHidden = true
+        guard members.contains(where: { $0.status.isConfined == true }) else { return }
+        note("this user may not see the earlier history; a user who has the role root may")
+    }
+
     func printProblems() {
         for problem in problems { console.errorLine("Warning: " + SafeText.printable(problem)) }
         problems = []
@@ -244,12 +252,14 @@ final class HistoryClient: HistorySource {
                 request.after = after
                 request.skip = skip
                 request.upTo = upTo
+                request.skipsHidden = skipsHidden
                 guard let page: Inspect.Changes = try await call(.changes, request, at: member) else {
                     // Members may order the changes of one entry differently, so no other can continue within it.
                     guard skip == 0 else { throw CommandError(v3: problems.joined(separator: "\n")) }
                     break
                 }
                 guard (page.after, page.skip) > (after, skip) else { throw Self.noProgress(at: member.endpoint) }
+                skipsHidden = false
                 isFiltered = isFiltered || page.isFiltered
                 after = page.after
                 skip = page.skip

@@ -38,6 +38,8 @@ protocol HistorySource: AnyObject {
     /// meaningful.
     func differences(of keys: KeySelection, after start: UInt64, upTo end: UInt64, pageSize: Int?) async throws
         -> DifferencePage
+    /// Announces a listing of all that the user may see. Its start may move, as each v2 write displaces an event.
+    func listFromEarliest()
     /// Advances `now`, if the source grows.
     func refresh() async throws
     /// Prints a note for the operator.
@@ -50,6 +52,7 @@ protocol HistorySource: AnyObject {
 
 extension HistorySource {
     func pause() {}
+    func listFromEarliest() {}
     func requireUsableHistory(hasFoundChanges: Bool) {}
 
     func reportProgress(at index: UInt64, after start: UInt64, upTo end: UInt64) {
@@ -92,7 +95,10 @@ extension HistorySource {
 
     /// Like `index(since:)`, but moves a moment that is not retained to the start of the next window.
     func retainedIndex(since moment: Moment?) async throws -> (index: UInt64, isExact: Bool) {
-        guard let moment else { return (0, true) }
+        guard let moment else {
+            listFromEarliest()
+            return (0, true)
+        }
         do { return (try await index(since: moment), true) } catch HistoryError.notRetained {
             let windows = await allWindows()
             guard let later = windows.first(where: { $0.starts(after: moment, in: space) }) else {

@@ -107,6 +107,8 @@ package struct KeyQuery {
                 let later = await history.allWindows().filter { $0.starts(after: since, in: history.space) }
                 return (later.map { ($0.start.index, min($0.end.index, end)) }, error)
             }
+        } else {
+            history.listFromEarliest()
         }
         guard start <= end else { throw StorageError.rejected("--since is later than --until; exchange them") }
         do { try await history.require(after: start, upTo: end) } catch {

@@ -72,6 +72,13 @@ package struct V3AuthStore: Equatable, Sendable {
         return user.flatMap { effective[$0]?.isRoot } ?? false
     }
 
+    /// Whether the roles of `user` let it read only keys that they did in `earlier`, were authentication on.
+    func readsNoMore(_ user: AuthName, than earlier: V3AuthStore) -> Bool {
+        guard let new = effective[user] else { return true }
+        guard let old = earlier.effective[user] else { return false }
+        return old.isRoot || !new.isRoot && new.read.ranges.allSatisfy(old.read.covers)
+    }
+
     private mutating func updatePermissions(_ user: V3User) {
         guard !user.roles.isEmpty else {
             effective[user.name] = nil

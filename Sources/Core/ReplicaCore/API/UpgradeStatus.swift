@@ -6,8 +6,11 @@ package struct UpgradeStatus: Sendable {
     package let format: Int
     /// Includes learners and members that have not started. A member that is not connected has no program.
     package let members: [(record: MemberRecord, program: MemberProgram?)]
+    /// Format 1 does not tell who has raised a NOSPACE alarm, which format 2 must know.
+    private let hasSpaceAlarm: Bool
 
-    package init(format: Int, members: [(record: MemberRecord, program: MemberProgram?)]) {
+    package init(format: Int, members: [(record: MemberRecord, program: MemberProgram?)], hasSpaceAlarm: Bool = false) {
+        self.hasSpaceAlarm = hasSpaceAlarm
         self.format = format
         self.members = members
     }
@@ -18,10 +21,12 @@ package struct UpgradeStatus: Sendable {
     /// The reasons why the cluster must not change to that format now.
     package func obstacles(to target: Int) -> [String] {
         guard target > format else { return [] }
-        return members.compactMap { record, program in
-            let member = "member \(MemberID(record.id))" + (record.name.isEmpty ? "" : " (\(record.name))")
-            guard let program else { return "\(member) is not connected; start it or remove it" }
-            return program.latestFormat < target ? "\(member) does not support format \(target); upgrade it" : nil
-        }
+        let alarm: [String] = hasSpaceAlarm ? ["the NOSPACE alarm is raised; free some space, or disarm it"] : []
+        return alarm
+            + members.compactMap { record, program in
+                let member = "member \(MemberID(record.id))" + (record.name.isEmpty ? "" : " (\(record.name))")
+                guard let program else { return "\(member) is not connected; start it or remove it" }
+                return program.latestFormat < target ? "\(member) does not support format \(target); upgrade it" : nil
+            }
     }
 }

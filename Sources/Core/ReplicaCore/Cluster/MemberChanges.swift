@@ -70,14 +70,7 @@ package final class MemberChanges: ReplicaComponent {
 
     // MARK: Upgrades
 
-    package func upgradeStatus() -> UpgradeStatus {
-        let state = membership.state
-        let connected = network.connections.keys
-        let members = membership.records.map {
-            (record: $0, program: state.program(of: MemberID($0.id), connected: connected))
-        }
-        return UpgradeStatus(format: state.format, members: members)
-    }
+    package func upgradeStatus() -> UpgradeStatus { membership.upgradeStatus }
 
     /// Raises the cluster's format, if every member supports the new one. The ReadIndex round also makes the member
     /// list current.

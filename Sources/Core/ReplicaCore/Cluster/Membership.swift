@@ -22,6 +22,14 @@ package final class Membership: ReplicaComponent {
     package var records: [MemberRecord] { state.records(raftConfiguration: raft.configuration) }
     package var isLearner: Bool { state.isLearner }
 
+    var upgradeStatus: UpgradeStatus {
+        let connected = network.connections.keys
+        return UpgradeStatus(
+            format: state.format,
+            members: records.map { ($0, state.program(of: MemberID($0.id), connected: connected)) },
+            hasSpaceAlarm: state.alarms.contains { $0.kind == .noSpace })
+    }
+
     package func hasRemoved(_ member: MemberID) -> Bool { state.hasRemoved(member) }
 
     // MARK: Peers
@@ -70,7 +78,7 @@ package final class Membership: ReplicaComponent {
             case .format(let format): update(format: format)
             case .remove(let member): logEvent(.memberRemoved(member, cluster: context.cluster))
             case .update(let member, let urls): logEvent(.memberUpdated(member, peerURLs: urls))
-            case .publish, .alarm: break
+            case .publish, .alarm, .operatorAlarm: break
             }
         }
     }
@@ -89,6 +97,7 @@ package final class Membership: ReplicaComponent {
         guard format > state.format else { return }
         logEvent(.formatRaised(to: format))
         state.format = format
+        context.host.log.migrate(to: format)
         updatePeers()
     }
 

@@ -10,13 +10,21 @@ final class Startup: ReplicaComponent {
     private let membership: Membership
     private let proposals: Proposals
     private let reads: Reads
+    private var newFormat: NewClusterFormat
+    /// The way of a sole member's finalizing entry into `tree.db`; nil before and after.
+    private var formatProgress: FormatProgress?
+
+    private enum FormatProgress { case proposed, flushing }
     /// The number of a ReadIndex request without a client. When it is released, everything committed before it is
     /// applied.
     private var barrier: UInt64?
     /// Called once, when clients may be served.
     private var onPublished: (() -> Void)?
 
-    init(_ context: ReplicaContext, _ membership: Membership, _ proposals: Proposals, _ reads: Reads) {
+    init(
+        _ context: ReplicaContext, _ membership: Membership, _ proposals: Proposals, _ reads: Reads, isNewCluster: Bool
+    ) {
+        newFormat = NewClusterFormat(isNewCluster: isNewCluster, listedMembers: context.configuration.listedMembers)
         self.context = context
         self.membership = membership
         self.proposals = proposals
@@ -62,9 +70,18 @@ final class Startup: ReplicaComponent {
         decideClusterVersion()
     }
 
-    /// On the leader, proposes a new cluster version if one is due.
+    /// Proposes the format of a new cluster, and on the leader a new cluster version, if they are due. The format comes
+    /// first, because clients are admitted after the version.
     func decideClusterVersion() {
-        guard raft.isLeading, hasCaughtUp, !disk.isStopping else { return }
+        guard hasCaughtUp, !disk.isStopping else { return }
+        let isPossible: Bool = mayFinalize && proposals.adminRejection == nil
+        if newFormat.shouldPropose(
+            isPossible: isPossible, isLeading: raft.isLeading, at: timers.monotonic, timeout: context.requestTimeout)
+        {
+            propose(.format(FormatVersion.second))
+            if raft.isSingleVoter, onPublished != nil { formatProgress = .proposed }
+        }
+        guard raft.isLeading else { return }
         let since = raft.leaderTracker.sinceMonotonic
         let now = timers.monotonic
         let connected = network.connections.keys
@@ -73,6 +90,8 @@ final class Startup: ReplicaComponent {
         }
         propose(.clusterVersion(version.text))
     }
+
+    private var mayFinalize: Bool { newFormat.isPossible(membership.upgradeStatus, format: membership.state.format) }
 
     private func propose(_ change: MembershipChange) {
         proposals.addToBatch(MembershipCodec.encode(change, time: clock.now, request: proposals.newRequest()))
@@ -85,15 +104,33 @@ final class Startup: ReplicaComponent {
     /// It also waits briefly for a cluster version, so that client writes follow the cluster's own initial entries. A
     /// member that starts on a full disk cannot catch up. It admits clients only to send them to another member.
     func publishIfReady() {
+        if formatProgress == .proposed, membership.state.format >= FormatVersion.second {
+            formatProgress = .flushing
+            stateQueue.flushState()
+        }
         guard let onPublished, hasCaughtUp || disk.isStalled && raft.hasOtherLeader,
             membership.state.isPublished, !membership.state.clusterVersion.isEmpty || hasVersionWaitExpired,
-            !awaitsInitialComparison
+            !awaitsInitialComparison, !awaitsFormat
         else { return }
         self.onPublished = nil
         disk.mayBeBehindItself = !hasCaughtUp
         let configuration = context.configuration
         logEvent(.published(name: configuration.name, clientURLs: configuration.clientURLs, cluster: context.cluster))
         work.add(.other(onPublished))
+    }
+
+    /// Returns false unless this is the flush that was requested here. A later backup must wait for its own.
+    func handleStateFlushed() -> Bool {
+        guard formatProgress == .flushing else { return false }
+        formatProgress = nil
+        publishIfReady()
+        return true
+    }
+
+    /// A sole member of a new cluster serves only once its views have format 2, unless its disk is full or hangs.
+    private var awaitsFormat: Bool {
+        let isFlushing: Bool = formatProgress == .flushing && nanosecondsSinceLeaderChange < Self.flushWaitNanoseconds
+        return raft.isSingleVoter && (mayFinalize || isFlushing) && proposals.adminRejection == nil
     }
 
     private var nanosecondsSinceLeaderChange: Int64 { timers.monotonic - raft.leaderTracker.sinceMonotonic }
@@ -110,5 +147,6 @@ final class Startup: ReplicaComponent {
     }
 
     private static let versionWaitNanoseconds: Int64 = 250_000_000
+    private static let flushWaitNanoseconds: Int64 = 5_000_000_000
     private static let comparisonWaitNanoseconds: Int64 = 5_000_000_000
 }

@@ -1,4 +1,5 @@
 import Codec
+import Members
 import Raft
 
 /// The cluster's alarms, and this member's quota.
@@ -6,18 +7,18 @@ package final class Alarms: ReplicaComponent {
     let context: ReplicaContext
     private let membership: Membership
     private let changes: MemberChanges
+    private let reads: Reads
     private var quota: Quota
     private var capacities: DiskCapacities
-    /// Whether one of `quotaAlarms` was raised at the last look.
-    private var wasRaised = false
-    /// Since when there has been neither such an alarm, nor a reason for one, nor an obstacle to learning of one.
-    private var quietSince: MonotonicTime?
+    /// The peers that have recently reported that they serve clients. Each of them looks after its own alarm.
+    var servingPeers: [MemberID] = []
     private var hasLoggedExemption = false
 
-    init(_ context: ReplicaContext, _ membership: Membership, _ changes: MemberChanges) {
+    init(_ context: ReplicaContext, _ membership: Membership, _ changes: MemberChanges, _ reads: Reads) {
         self.context = context
         self.membership = membership
         self.changes = changes
+        self.reads = reads
         capacities = DiskCapacities(at: context.host.timers.monotonic)
         quota = Quota(maxBytes: context.configuration.quotaBytes, isStrict: context.configuration.hasStrictAlarms)
     }
@@ -69,50 +70,58 @@ package final class Alarms: ReplicaComponent {
         return false
     }
 
+    /// Raises or disarms an alarm for an operator.
     package func set(_ alarm: MemberAlarm, isRaised: Bool, completion: @escaping (Unavailable?) -> Void) {
-        if active.contains(alarm) == isRaised { return completion(nil) }
-        work.perform {
-            changes.propose(.alarm(MemberID(alarm.member), alarm.kind, isRaised: isRaised)) { result in
-                switch result {
-                case .unavailable(let reason): completion(reason)
-                // The leader's queue of membership changes was full.
-                case .rejected: completion(.overloaded)
-                case .done, .unknown, .removed, .idExists, .urlExists: completion(nil)
-                }
+        guard alarm.kind == .noSpace, alarm.member != 0, membership.state.format < FormatVersion.second else {
+            return work.perform { propose(alarm, isRaised: isRaised, completion) }
+        }
+        // The upgrade may have been finalized through another member. In the old form, the alarm would clear itself.
+        reads.waitForReadIndex { [self] failure in
+            if let failure { return completion(failure) }
+            work.perform { propose(alarm, isRaised: isRaised, completion) }
+        }
+    }
+
+    private func propose(_ alarm: MemberAlarm, isRaised: Bool, _ completion: @escaping (Unavailable?) -> Void) {
+        let id: MemberID = MemberID(alarm.member)
+        let isMarked: Bool = alarm.kind == .noSpace && id != .none && membership.state.format >= FormatVersion.second
+        // An operator who raises an alarm that the quota has raised already takes it over.
+        let takesOver: Bool =
+            isMarked && isRaised && !membership.state.all.contains { $0.id == id && $0.hasOperatorAlarm }
+        guard takesOver || active.contains(alarm) != isRaised else { return work.add(.other { completion(nil) }) }
+        changes.propose(isMarked ? .operatorAlarm(id, isRaised: isRaised) : .alarm(id, alarm.kind, isRaised: isRaised))
+        {
+            result in
+            switch result {
+            case .unavailable(let reason): completion(reason)
+            // The leader's queue of membership changes was full.
+            case .rejected: completion(.overloaded)
+            case .done, .unknown, .removed, .idExists, .urlExists: completion(nil)
             }
         }
     }
 
-    /// The NOSPACE alarms that this member's quota governs. All members derive the same quota, and one that is full or
-    /// down cannot clear its own alarm.
-    private var quotaAlarms: [MemberAlarm] {
-        active.filter { $0.kind == .noSpace && (isDerived ? $0.member != 0 : $0.member == context.id.value) }
-    }
-
     private var isDerived: Bool { context.configuration.derivesQuota }
 
-    /// Whether an alarm that any member had proposed for a past shortage would have been applied here by now.
-    private var isAlarmOverdue: Bool {
-        guard let quietSince else { return false }
-        return timers.monotonic - quietSince >= context.requestTimeout && raft.applied.index >= raft.committed
-    }
-
-    /// Raises or clears the NOSPACE alarm if necessary.
+    /// Raises or clears the quota's NOSPACE alarm if necessary.
+    ///
+    /// The sizes of the members' stores differ, so only one member decides about each alarm: the one that it names, or
+    /// the leader while that one is down or sick.
     func updateQuotaAlarm() {
-        let alarm = quotaAlarms.first
+        // A derived quota is 0 until it is known.
+        guard disk.writeRejection() == nil, raft.leader != .none, !isDerived || quota.maxBytes > 0 else { return }
+        let raised: [Member] = membership.state.all.filter { !$0.isRemoved && $0.alarms.contains(.noSpace) }
+        let toClear: Member? = raised.first {
+            !$0.hasOperatorAlarm && ($0.id == context.id || raft.isLeading && !servingPeers.contains($0.id))
+        }
+        // All members derive the same quota, so one alarm is enough.
+        let isRaised: Bool = raised.contains { $0.id == context.id || isDerived && !$0.hasOperatorAlarm }
         let inUse = stateQueue.storeBytes.inUse
-        let isFull = quota.isFull(inUse: inUse)
-        let canPropose = disk.writeRejection() == nil && raft.leader != .none
-        let hasEnded = exchange(&wasRaised, with: alarm != nil) && alarm == nil
-        quietSince = alarm == nil && !isFull && canPropose ? quietSince ?? timers.monotonic : nil
-        // The member may never see an alarm end: it was down then, or the shortage was over before one was raised.
-        if hasEnded || isAlarmOverdue { files.wasShortOfSpace = false }
-        if isDerived, isFull { files.wasShortOfSpace = true }
-        // Any other alarm is an operator's, who wants to stop all writes.
-        guard !isDerived || files.wasShortOfSpace, canPropose else { return }
-        guard let raises = quota.requiredAlarmState(inUse: inUse, isRaised: alarm != nil) else { return }
+        guard let raises = quota.requiredAlarmState(inUse: inUse, isRaised: isRaised, mayClear: toClear != nil) else {
+            return
+        }
         if isDerived, raises { logEvent(.storeFillsDisks(quotaBytes: quota.maxBytes)) }
-        let member = alarm.map { MemberID($0.member) } ?? context.id
+        let member: MemberID = raises ? context.id : toClear?.id ?? context.id
         changes.propose(.alarm(member, .noSpace, isRaised: raises)) { [weak self] _ in
             self?.quota.alarmChangeCompleted()
         }

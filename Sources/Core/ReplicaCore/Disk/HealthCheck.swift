@@ -75,6 +75,8 @@ struct HealthCheck {
 
     private var lag: Int64 { now - (backlog.first?.time ?? now) }
 
+    var servingPeers: [MemberID] { peers.filter(\.report.isServing).map(\.id) }
+
     /// Whether the others have had the time for an election, and have not won it.
     var isElectionOverdue: Bool { now - lastKnewLeader >= patience }
 

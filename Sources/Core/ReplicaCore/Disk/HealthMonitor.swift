@@ -63,6 +63,7 @@ final class HealthMonitor: ReplicaComponent {
             applied: raft.applied.index, leader: raft.leader)
         check.observe(observed, after: (now - lastTick) / 1_000_000)
         lastTick = now
+        alarms.servingPeers = check.servingPeers
         update()
         if exchange(&wasStalled, with: disk.isStalled), !disk.isStalled { network.broadcastDiskSpaceAvailable() }
         let isServing = disk.fault == nil && !disk.isOutOfService && !disk.isQuarantined && startup.hasCaughtUp

@@ -37,14 +37,17 @@ struct Quota {
 
     func isFull(inUse: UInt64) -> Bool { maxBytes > 0 && inUse > maxBytes || hasRejected }
 
-    /// Returns the new state of this member's alarm, or nil if it need not change. The caller proposes the change and
-    /// then calls `alarmChangeCompleted`.
-    mutating func requiredAlarmState(inUse: UInt64, isRaised: Bool) -> Bool? {
-        guard maxBytes > 0, !isChangeInFlight else { return nil }
+    /// Returns the new state of the alarm, or nil if it need not change. The caller proposes the change and then calls
+    /// `alarmChangeCompleted`.
+    ///
+    /// - Parameter mayClear: Whether an alarm is raised that is this member's to clear.
+    mutating func requiredAlarmState(inUse: UInt64, isRaised: Bool, mayClear: Bool) -> Bool? {
+        guard !isChangeInFlight else { return nil }
         let isFull = isFull(inUse: inUse)
         hasRejected = false
         if !isFull, !isRaised { rejectedBytes = 0 }
-        guard isFull != isRaised, isFull || !isStrict && inUse <= maxBytes - requiredFreeBytes else { return nil }
+        let hasRoom: Bool = maxBytes == 0 || inUse <= maxBytes - requiredFreeBytes
+        guard isFull ? !isRaised : mayClear && hasRoom && !isStrict else { return nil }
         isChangeInFlight = true
         return isFull
     }

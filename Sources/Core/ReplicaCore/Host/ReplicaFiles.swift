@@ -19,9 +19,6 @@ package protocol ReplicaFiles: AnyObject {
     func exemptIfNearCap()
     /// Starts removing the files that the member can do without, as far as a snapshot of this size needs their space.
     func makeRoom(forSnapshot bytes: UInt64)
-    /// Whether the store has reached its derived quota, and the NOSPACE alarm for that is raised or still to come.
-    /// `refresh` stores it for the next start.
-    var wasShortOfSpace: Bool { get set }
     /// The size of the state database's file.
     var stateBytes: Int { get }
     /// Prepares a copy of the state database for a client.

@@ -82,6 +82,8 @@ package protocol LogQueue: AnyObject {
     func read(after: Index, upTo: Index)
     /// Records the last entry that is committed and durable, for the commands that read the files.
     func recordCommitIndex(_ index: Index)
+    /// Gives the file the schema of this `FormatVersion`, which the cluster has reached.
+    func migrate(to format: Int)
     /// Result: `logCompacted`.
     func compact(upTo index: Index)
     /// Reads the payloads of an append for a peer. Result: `fetched`.

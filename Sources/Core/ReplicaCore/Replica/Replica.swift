@@ -53,7 +53,7 @@ package final class Replica: ReplicaComponent {
         clockSteps = ClockSteps(context, proposals, ttlClockOffset: stored.state.ttlClockOffset)
         accounts = Accounts(context, stored.state.authStores, proposals)
         memberChanges = MemberChanges(context, membership, proposals, reads, accounts)
-        alarms = Alarms(context, membership, memberChanges)
+        alarms = Alarms(context, membership, memberChanges, reads)
         let forwarded = ForwardedWrites(context, proposals, accounts)
         writes = Writes(context, proposals, alarms, leases)
         copies = StateCopies(context, reads: reads)
@@ -61,7 +61,7 @@ package final class Replica: ReplicaComponent {
         leadership = LeadershipTransfer(context, membership)
         maintenance = StoreMaintenance(context)
         archiverFeed = ArchiverFeed(context, reads)
-        startup = Startup(context, membership, proposals, reads)
+        startup = Startup(context, membership, proposals, reads, isNewCluster: stored.isNewCluster)
         let clients = ClientRequests(
             proposals: proposals, reads: reads, leases: leases, copies: copies, v2Watches: v2Watches,
             v3Watches: v3Watches)
@@ -249,7 +249,7 @@ package final class Replica: ReplicaComponent {
         case .commitDuration(let nanoseconds, isLog: false):
             metrics.counters.stateCommits.record(nanoseconds: nanoseconds)
         case .installed(let snapshot): handleInstalled(snapshot)
-        case .flushed: copies.handleStateFlushed()
+        case .flushed: if !startup.handleStateFlushed() { copies.handleStateFlushed() }
         case .digests(let digests): if !disk.isStopping { health.handleDigests(digests) }
         }
     }

@@ -39,13 +39,14 @@ struct InspectQuery: Sendable {
         do throws(HistoryError) { response = try respond(to: request, visibility, files) } catch {
             throw Inspect.Failure(error)
         }
+        if let failure = response as? Inspect.Failure { throw failure }
         guard let response else {
             throw Inspect.Failure(.invalid, "a parameter of the query is missing or out of range")
         }
         return ByteBuffer(bytes: Inspect.encode(response))
     }
 
-    /// Returns nil for an invalid request.
+    /// Returns nil for an invalid request, and a failure for one that reaches beyond the `HistoryHorizon`.
     private func respond(to request: Inspect.Request, _ visibility: KeyVisibility, _ files: Inspection)
         throws(HistoryError)
         -> (any Encodable)?
@@ -54,29 +55,39 @@ struct InspectQuery: Sendable {
         let filter = visibility.filter
         let limit = PageLimit(items: min(request.limit ?? .max, Self.maxItems), bytes: Self.maxBytes)
         let deadline = WallClock.monotonic + Self.pageNanoseconds
+        let horizon: HistoryHorizon = try HistoryHorizon(for: user, in: space, access, files)
         switch query {
         case .status:
             let (windows, current, problems) = try files.status()
-            return Inspect.Status(
-                origin, isRecording: files.isRecording, current: current, windows: windows,
+            var status: Inspect.Status = Inspect.Status(
+                origin, isRecording: files.isRecording, current: current, windows: try horizon.confine(windows),
                 problems: Array(problems.prefix(3)),
                 archiver: archiver)
+            if status.windows != windows { status.isConfined = true }
+            return status
         case .position:
             guard let moment = request.moment else { return nil }
-            return try files.position(at: moment, in: space)
+            guard let position = try horizon.position(at: moment) else { return horizon.denial }
+            return position
         case .changes:
             guard let after = request.after, let end = request.upTo, after <= end, request.skip ?? 0 >= 0 else {
                 return nil
             }
+            var start: ChangeCursor = ChangeCursor(after: after, skip: request.skip ?? 0)
+            if try !horizon.allows(after) {
+                guard request.skipsHidden == true else { return horizon.denial }
+                start = ChangeCursor(after: min(end, try horizon.index()))
+            }
             let (changes, next) = try files.changes(
                 of: keys, where: filter, matching: request.filter(in: space),
-                from: ChangeCursor(after: after, skip: request.skip ?? 0), upTo: end, limit: limit
+                from: start, upTo: end, limit: limit
             ) { WallClock.monotonic > deadline }
             // Any other client would take the page for an empty one.
             guard request.acceptsPacked == true else { return nil }
             return Inspect.Changes(changes, after: next.after, skip: next.skip, isFiltered: filter != nil)
         case .differences:
             guard let after = request.after, let end = request.upTo, after <= end else { return nil }
+            guard try horizon.allows(after) else { return horizon.denial }
             let page = try files.differences(of: keys, where: filter, after: after, upTo: end, limit: limit)
             return Inspect.Differences(page, isFiltered: filter != nil)
         case .usage:

@@ -53,6 +53,15 @@ package final class Inspection {
         try read { (history) throws(HistoryError) in try history.position(at: history.index(at: moment, in: space)) }
     }
 
+    /// The v3 revision or the v2 index of the oldest state that the API still reveals. A v2 event has its previous node.
+    package func oldestServedRevision(in space: KeySpace) throws(HistoryError) -> Int64 {
+        try worker.readState { (reader) throws(StorageError) in
+            let state: StateMetadata = try reader.runningState()
+            if space == .v3 { return state.revisions.compacted }
+            return Int64(clamping: try reader.oldestEvent() ?? state.keysIndex + 1) - 1
+        }
+    }
+
     /// See `RecordedHistory.changes`.
     package func changes(
         of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)?, matching filter: ChangeFilter = ChangeFilter(),

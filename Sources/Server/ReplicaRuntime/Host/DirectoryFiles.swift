@@ -23,7 +23,6 @@ final class DirectoryFiles: ReplicaFiles {
     /// Nil until the replica starts.
     var threads: ReplicaThreads?
     var isStopping = false
-    var wasShortOfSpace: Bool
     /// Called with the reason when a copy of the state database has proved to be corrupt.
     var onSuspicion: (String) -> Void = { _ in }
     private let loop: any EventLoop
@@ -40,7 +39,6 @@ final class DirectoryFiles: ReplicaFiles {
     ) {
         self.directory = directory
         survey = DirectorySurvey(directory)
-        wasShortOfSpace = MarkerFile.noSpace.exists(in: directory)
         self.identity = identity
         self.fileLock = fileLock
         self.archiveWorker = archiveWorker
@@ -221,7 +219,7 @@ final class DirectoryFiles: ReplicaFiles {
     }
 
     func refresh(createsBallast: Bool) {
-        survey.refresh(createsBallast: createsBallast, wasShortOfSpace: wasShortOfSpace)
+        survey.refresh(createsBallast: createsBallast)
     }
 }
 

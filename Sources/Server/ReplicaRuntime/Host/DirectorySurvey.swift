@@ -50,17 +50,11 @@ final class DirectorySurvey: Sendable {
     var latest: Facts { facts.withLock { $0 } }
 
     /// Does nothing while the previous call is still at work, so a hanging disk costs one thread.
-    func refresh(createsBallast: Bool, wasShortOfSpace: Bool) {
+    func refresh(createsBallast: Bool) {
         guard !isRefreshing.exchange(true, ordering: .relaxed) else { return }
         BackgroundPool.member.submit { [self] in
             let directory = DataDirectory(path: path)
             if createsBallast, !BallastFile.exists(in: directory) { BallastFile.create(in: directory) }
-            if wasShortOfSpace != MarkerFile.noSpace.exists(in: directory) {
-                // The next call tries again. Without the marker, the alarm outlasts a restart until it is disarmed, as
-                // in etcd.
-                try? wasShortOfSpace
-                    ? MarkerFile.noSpace.create(in: directory) : MarkerFile.noSpace.remove(in: directory)
-            }
             let found = Facts(directory, walDirectory: walDirectory)
             facts.withLock { $0 = found }
             isRefreshing.store(false, ordering: .relaxed)

@@ -54,6 +54,7 @@ final class WorkerQueues: LogQueue, StateQueue {
 
     func read(after: Index, upTo: Index) { threads?.log.requestRead(after: after, upTo: upTo) }
     func recordCommitIndex(_ index: Index) { threads?.log.recordCommitIndex(committed: index) }
+    func migrate(to format: Int) { threads?.log.requestMigration(to: format) }
     func compact(upTo index: Index) { threads?.log.requestCompaction(upTo: index) }
     func fetch(_ message: Message) { threads?.fetcher.fetch(message) }
     func install(_ snapshot: SnapshotCopy) { threads?.log.submit(.install(files.takeVerified(snapshot.path))) }

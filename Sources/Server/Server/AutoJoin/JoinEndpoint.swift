@@ -99,7 +99,8 @@ final class JoinEndpoint: HTTPResponder {
             return "it has another --initial-cluster-token; correct that flag, or --initial-cluster"
         }
         guard join.format >= status.format else {
-            return "the cluster has format \(status.format): \(FormatVersion.advice)"
+            return
+                "the cluster has format \(status.format), and it supports only formats up to \(join.format); use the cluster's release"
         }
         if let namesake = replica.members.first(where: { $0.name == join.name && $0.id != lost?.id }) {
             return "a member with another peer URL has this name; choose another --name, or run: "

@@ -64,6 +64,13 @@ struct BootstrapQuorum: Sendable {
         }
     }
 
+    /// Whether a member that has responded knows of one that serves clients.
+    var isClusterServing: Bool {
+        classify(answers.withLockedValue { $0 }).responses.contains {
+            $0.cluster.clusterID == bootstrap.clusterID && $0.cluster.members.contains(where: \.isPublished)
+        }
+    }
+
     private func classify(_ latest: [UInt64: Answer]) -> (
         responses: [(url: String, cluster: RunningCluster)], silent: [String]
     ) {

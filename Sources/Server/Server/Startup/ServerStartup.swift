@@ -182,11 +182,12 @@ final class ServerStartup {
         case .bootstrap(let list):
             try requireNoImport()
             if flags.initialData == .file { try configuration.verifyAutoJoinFlags() }
-            let cluster = try configuration.bootstrapCluster(discover(list) ?? configuration.parseInitialCluster())
+            var cluster = try configuration.bootstrapCluster(discover(list) ?? configuration.parseInitialCluster())
             guard cluster.members.count > 1 else { return cluster }
             let quorum = BootstrapQuorum(bootstrap: cluster, client: client) { log.notice("\($0)") }
             try peerPort.enter { [api = context.api] in .bootstrapping(quorum, api) }
             try quorum.waitForQuorum()
+            cluster.isLate = quorum.isClusterServing
             return cluster
         case .joinAsAdded(let list):
             try peerPort.enter { .unavailable }
@@ -276,7 +277,7 @@ final class ServerStartup {
             if configuration.forceNewCluster { try MarkerFile.forced.create(in: directory) }
             try directory.createLog(
                 of: MemberID(cluster.localID), in: ClusterID(cluster.clusterID),
-                initialMembers: cluster.isJoining ? nil : members)
+                initialMembers: cluster.isJoining ? nil : members, isNewCluster: !cluster.isJoining && !cluster.isLate)
         }
         Failpoint.hit("auto-join.created")
         files.isNew = true

@@ -59,7 +59,7 @@ final class MaintenanceService {
             if isRaised, member != 0, !context.replica.members.contains(where: { $0.id == member }) {
                 return completion(.failure(.memberNotFound))
             }
-            guard isRaised != context.cluster.alarms.contains(alarm) else { return respond(isRaised ? [alarm] : []) }
+            guard isRaised || context.cluster.alarms.contains(alarm) else { return respond([]) }
             context.cluster.setAlarm(alarm, isRaised: isRaised) { reason in
                 completion(reason.map { .failure(V3Error($0)) } ?? .success(Self.alarms([alarm], context.header)))
             }

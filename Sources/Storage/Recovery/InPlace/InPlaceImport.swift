@@ -196,6 +196,7 @@ package final class InPlaceImport {
             origin: "imported from etcd at index \(source.index)"
         )
         try directory.prepareNewLog()
+        try MarkerFile.newCluster.create(in: directory)
         if source.member == vote.member {
             try restore(as: identity, source, clusterVersion)
         } else {

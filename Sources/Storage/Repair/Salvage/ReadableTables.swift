@@ -79,7 +79,9 @@ final class ReadableTables {
         var isInGap: Bool = false
         try walker.walk(root) { (row) throws(StorageError) in
             onRow()
-            guard let row, row.count == columns.count, try insert(row, sql) else {
+            guard let row = row.map({ Self.fit($0, of: table, to: columns.count) }), row.count == columns.count,
+                try insert(row, sql)
+            else {
                 if !isInGap { gaps.append(Gap(after: last, before: nil)) }
                 isInGap = true
                 return
@@ -91,6 +93,15 @@ final class ReadableTables {
         }
         gapsByTable[table] = gaps
     }
+
+    /// A row from before format 2 lacks the last column of these tables. A later one has a column too many if the format
+    /// is unreadable. The keys depend on none of them.
+    private static func fit(_ row: [SQLValue], of table: String, to count: Int) -> [SQLValue] {
+        guard abs(row.count - count) == 1, extendedTables.contains(table) else { return row }
+        return Array((row + [.null]).prefix(count))
+    }
+
+    private static let extendedTables: Set<String> = ["state", "members", "nodes", "events", "revisions", "newest"]
 
     /// Returns false if the row does not fit the table, as when the file mixes pages of two transactions.
     private func insert(_ row: [SQLValue], _ sql: String) throws(StorageError) -> Bool {
@@ -121,8 +132,9 @@ final class ReadableTables {
         return roots
     }
 
-    /// Root pages are numbered in the order of their creation, so the migrations and `VACUUM` each give one layout. If
-    /// part of the schema is unreadable, the layout that the remaining rows identify supplies the rest.
+    /// Root pages are numbered in the order of their creation, so the layout depends on the format in which the file
+    /// was last rebuilt by `VACUUM`, if ever. If part of the schema is unreadable, the layouts that match the remaining
+    /// rows supply the roots on which they agree.
     private static func rootPages(_ walker: BTreeWalker, format: Int) throws(StorageError) -> (
         roots: [String: UInt32], isComplete: Bool
     ) {
@@ -138,13 +150,18 @@ final class ReadableTables {
             }
         }
         guard !isComplete else { return (roots, true) }
-        let reference = try makeDatabase(":memory:", format: format)
-        let migrated = try tables(in: reference)
-        try reference.execute("VACUUM")
-        let layouts = [migrated, try tables(in: reference)].filter { layout in
-            roots.allSatisfy { layout[$0.key] ?? $0.value == $0.value }
+        var layouts: [[String: UInt32]] = [try tables(in: makeDatabase(":memory:", format: format))]
+        for rebuilt in 1...format {
+            let reference: Connection = try makeDatabase(":memory:", format: rebuilt)
+            try reference.execute("VACUUM")
+            _ = try Migrator.migrate(reference, Schema.state, upTo: format)
+            layouts.append(try tables(in: reference))
         }
-        if layouts.count == 1 { roots.merge(layouts[0]) { found, _ in found } }
+        layouts.removeAll { layout in !roots.allSatisfy { layout[$0.key] ?? $0.value == $0.value } }
+        let agreed: [String: UInt32] = (layouts.first ?? [:]).filter { table, root in
+            layouts.allSatisfy { $0[table] == root }
+        }
+        roots.merge(agreed) { found, _ in found }
         return (roots, false)
     }
 

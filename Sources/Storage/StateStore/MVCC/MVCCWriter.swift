@@ -26,16 +26,17 @@ final class MVCCWriter {
     /// Whether the `deleted` table had any row when this flush began.
     private var hasDeleted = true
 
-    init(_ connection: Connection) throws(StorageError) {
+    init(_ connection: Connection, hasLiterals: Bool) throws(StorageError) {
         self.connection = connection
-        insert = try RowInserter(connection, into: "revisions", columns: 12)
+        insert = try RowInserter(connection, into: "revisions", columns: 12, hasLiterals: hasLiterals)
         selectPointers = try connection.prepare("SELECT depth, jump FROM revisions WHERE change = ?")
-        insertNewest = try RowInserter(connection, into: "newest", columns: 8)
+        insertNewest = try RowInserter(connection, into: "newest", columns: 8, hasLiterals: hasLiterals)
         upsert = try RowInserter(
-            connection, into: "newest", columns: 8,
+            connection, into: "newest", columns: 8, hasLiterals: hasLiterals,
             onConflict: """
                 ON CONFLICT(key) DO UPDATE SET change = excluded.change, revision = excluded.revision, created = excluded.created,
                     version = excluded.version, lease = excluded.lease, sum = excluded.sum, value = excluded.value
+                    \(hasLiterals ? ", literals = excluded.literals" : "")
                 """)
         selectAnyDeleted = try connection.prepare("SELECT 1 FROM deleted LIMIT 1")
         delete = try connection.prepare("DELETE FROM newest WHERE key = ?")
@@ -172,6 +173,10 @@ final class MVCCWriter {
         try row.bind(before + 10, change.time)
         try row.bind(before + 11, text: change.client)
         try row.bind(before + 12, blob: change.value)
+        if insert.hasLiterals {
+            try row.bind(
+                before + 13, Literals(key: change.key.bytes, value: change.value, client: change.client).rawValue)
+        }
         try insert.insert()
     }
 
@@ -186,6 +191,7 @@ final class MVCCWriter {
         try row.bind(before + 6, change.lease)
         try row.bind(before + 7, isLong ? Int64(bitPattern: change.valueSum) : nil)
         try row.bind(before + 8, blob: isLong ? [] : change.value)
+        if inserter.hasLiterals { try row.bind(before + 9, Literals(key: change.key.bytes).rawValue) }
         try inserter.insert()
     }
 

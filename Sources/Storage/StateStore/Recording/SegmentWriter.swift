@@ -2,6 +2,7 @@ import Algorithms
 import Codec
 import History
 import MVCC
+import Members
 import Raft
 import SQLite
 import StorageFiles
@@ -78,7 +79,8 @@ package final class SegmentWriter {
         }
         _ = try Migrator.migrate(connection, Schema.history, upTo: format)
         insertEntry = try RowInserter(connection, into: "log", columns: 17)
-        insertChange = try RowInserter(connection, into: "changes", columns: 20)
+        insertChange = try RowInserter(
+            connection, into: "changes", columns: 20, hasLiterals: format >= FormatVersion.second)
         insertState = try connection.prepare("INSERT INTO states VALUES (?, ?, ?, ?, ?, ?)")
         updateHeader = try connection.prepare(
             """
@@ -276,6 +278,12 @@ package final class SegmentWriter {
         try row.bind(first + 18, value?.range.map { Int64($0.count) })
         if let bytes = value?.bytes { try row.bind(first + 19, blob: bytes) } else { try row.bindNull(first + 19) }
         if let bytes = previous?.bytes { try row.bind(first + 20, blob: bytes) } else { try row.bindNull(first + 20) }
+        if insertChange.hasLiterals {
+            let literals: Literals = Literals(
+                key: key, value: after?.state.value, previousValue: before?.state.value,
+                client: entry.entry.payload.client)
+            try row.bind(first + 21, literals.rawValue)
+        }
         try insertChange.insert()
     }
 

@@ -22,6 +22,7 @@ import SQLite
 ///         ├── peers               the other members' peer URLs (`PeerAddresses`)
 ///         ├── forced              --force-new-cluster has acted (`MarkerFile.forced`)
 ///         ├── founding            with `provisional`, the stage of a cluster that --auto-join is founding
+///         ├── new-cluster         the cluster finalizes itself (`MarkerFile.newCluster`)
 ///         ├── lost-pages          tree.db has pages that nothing refers to (`MarkerFile.lostPages`)
 ///         ├── recording           the directory belongs to a recorder (`MarkerFile.recording`)
 ///         ├── forgotten           the last `Forgetting` that this member has carried out

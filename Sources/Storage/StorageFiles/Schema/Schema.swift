@@ -1,4 +1,5 @@
 import Codec
+import Members
 import Migrations
 import SQLite
 
@@ -21,6 +22,12 @@ package enum Schema {
 
     /// The `FormatVersion` of a state database with this schema number; nil if the number is unknown.
     package static func format(ofState number: Int) -> Int? { state.first { $0.number == number }?.format }
+
+    /// The `FormatVersion` of a file of any kind; the first if it is empty.
+    package static func format(of connection: Connection) throws(StorageError) -> Int {
+        let number: Int = try Migrator.version(of: connection)
+        return (log + state + history).first { $0.number == number }?.format ?? FormatVersion.initial
+    }
 
     /// Whether `schema_migrations` is our table and nothing else. A view, a virtual table or a generated column of that
     /// name would run the file's own SQL.
@@ -129,6 +136,21 @@ package enum Schema {
         guard let object = difference.mismatched.first else { return }
         throw .corrupted(
             file: connection.path, location: "the schema, \(object)", reason: "it is missing or was modified")
+    }
+
+    /// Rejects an operator's object whose name a pending migration needs. Once the finalizing entry is committed, that
+    /// would stop the member under any release.
+    package static func requireMigratable(_ connection: Connection, _ catalogue: [Migration]) throws(StorageError) {
+        guard let last = catalogue.last, try Migrator.version(of: connection) < last.number else { return }
+        let reserved: Set<String> = Set((latestSchemas[last] ?? []).map(\.name))
+        let extra: [String] = try compare(connection, catalogue).extra
+        let taken: SchemaObject? = try SchemaObject.all(in: connection).first {
+            extra.contains($0.label) && reserved.contains($0.name.lowercased())
+        }
+        guard let taken else { return }
+        throw .rejected(
+            "\(connection.path) has the \(taken.label), whose name this release needs; drop it, or give it a name that "
+                + "begins with user_. The previous release can still run this member")
     }
 }
 

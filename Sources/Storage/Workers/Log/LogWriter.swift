@@ -61,6 +61,8 @@ package final class LogWriter: @unchecked Sendable {
     private var bytesUnmeasured = 0
     /// The index of the last entry that is known to be committed.
     private let committed = Atomic<UInt64>(0)
+    /// The applied `FormatVersion`; 0 until it changes.
+    private let format: Atomic<Int> = Atomic<Int>(0)
     /// Set at shutdown, so that the thread stops waiting.
     private let isStopping = Atomic<Bool>(false)
 
@@ -100,6 +102,12 @@ package final class LogWriter: @unchecked Sendable {
     /// Records the commit index for the `CommitMarker` and for the hard state at shutdown. The thread is not woken.
     package func recordCommitIndex(committed index: Index) { committed.store(index.value, ordering: .relaxed) }
 
+    /// Makes the file follow the cluster's format, before any entry that is submitted later. Callable from any thread.
+    package func requestMigration(to target: Int) {
+        format.max(target, ordering: .relaxed)
+        host.wake(.log)
+    }
+
     /// Ends the thread after it has written all queued requests, or immediately on a full disk.
     package func stop() {
         isStopping.store(true, ordering: .relaxed)
@@ -114,6 +122,8 @@ package final class LogWriter: @unchecked Sendable {
         }
         // First, because a snapshot among the items would remove the entries.
         try readRequested()
+        let target: Int = format.load(ordering: .relaxed)
+        if target > store.format, dataFiles.isIntact, lockFiles.isIntact { try store.migrate(to: target) }
         guard try requireLockFilesAgain(), try processQueue(), try maintain() else {
             if let due = retry.nextAttempt { return .wait(until: due) }
             try closeStore()

@@ -27,7 +27,6 @@ final class SimulatedFiles: ReplicaFiles {
     var isExemptFromCap: Bool { false }
     func exemptIfNearCap() {}
     func makeRoom(forSnapshot bytes: UInt64) {}
-    var wasShortOfSpace = false
     var maxSnapshotBytes: UInt64? { nil }
 
     func recordDivergence() { loop.host.isDiverged = true }

@@ -50,7 +50,7 @@ final class SimulatedLinks: PeerNetwork {
         guard connectedAt[peer] == nil else { return true }
         let program = MemberProgram(etcdVersion: "3.4.23")
         guard replica.peers.checkHandshake(of: peer, running: program) == nil else {
-            // All members have the same format, so the peer has been removed.
+            // All members support the same formats, so the peer has been removed.
             world.count("handshakes of removed members")
             if let removed = world.hosts[world.hostIndex(of: peer)].member {
                 signal(removed) { [id = loop.id] in $0.replica.peers.handle(.removedFromCluster(by: id)) }

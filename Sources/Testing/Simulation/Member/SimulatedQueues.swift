@@ -27,6 +27,7 @@ final class SimulatedQueues: LogQueue, StateQueue {
     func persist(_ request: PersistRequest) { member?.logWriter.submit(.persist(request)) }
     func read(after: Index, upTo: Index) { member?.logWriter.requestRead(after: after, upTo: upTo) }
     func recordCommitIndex(_ index: Index) { member?.logWriter.recordCommitIndex(committed: index) }
+    func migrate(to format: Int) { member?.logWriter.requestMigration(to: format) }
     func sampleLogDisk() -> DiskSample { host.logThread.sampleDisk() }
 
     func compact(upTo index: Index) {

@@ -39,6 +39,7 @@ extension World {
     func administer() {
         schedule(after: 1_000_000, .administer)
         checkProgress()
+        finalizeIfDue()
         let known = members
         // An added member already counts. If another member is lost meanwhile, there may be no majority until the new
         // one runs.
@@ -59,6 +60,19 @@ extension World {
             return request("add \(id)") { $0.change(.add(peerURLs: urls, isStarting: false)) { _ in } }
         }
         if !member.isLearner { faults.toAdd.removeFirst() } else { promote(known) }
+    }
+
+    /// It is asked for again and again, because it is rejected while a member is down, and does nothing once it is done.
+    private func finalizeIfDue() {
+        guard settings.formatChange == .byOperator, faults.random.below(settings.safetyPhase) < 4_000_000 else {
+            return
+        }
+        guard let leader, leader.pausedUntil <= now else { return }
+        traceEvent("operator: finalize")
+        step(leader.process) {
+            $0.replica.memberChanges.finalizeUpgrade(to: FormatVersion.latest, authVersion: $0.replica.accounts.version)
+            { _ in }
+        }
     }
 
     private func isNew(_ id: MemberID) -> Bool {

@@ -37,7 +37,9 @@ extension World {
         for host in hosts {
             do {
                 try FileOperations.makeDirectories(host.directory.member)
-                try host.directory.createLog(of: host.id, in: World.cluster, initialMembers: members)
+                try host.directory.createLog(
+                    of: host.id, in: World.cluster, initialMembers: members,
+                    isNewCluster: settings.formatChange == .atStart)
             } catch {
                 checks.report("bootstrap", "\(error)")
             }
@@ -76,6 +78,7 @@ extension World {
             let member = try SimulatedMember(stores, on: SimulatedLoop(process, world: self, random: random.fork()))
             hosts[slot].member = member
             count("starts")
+            count("starts in format \(stores.stateMachine.state.format)")
             let last = stores.log.tail.position.index
             traceEvent("\(id) starts: term \(member.term), last \(last), applied \(stores.stateMachine.applied.index)")
             checks.addToDigest(10, id.value, last.value, member.term.value)

@@ -1,16 +1,19 @@
-"""Upgrades to the made-up release of next-release.patch, rolls back, and finalizes. two_builds.py describes the arguments."""
+"""Finalizes format 2 in clusters that began on release 1.3. two_builds.py describes the arguments.
+
+Some kills need failpoints, which only a build for the tests has. With another build, they come a moment later.
+"""
 
 import contextlib
 import signal
 
-from two_builds import (NEW, OLD, SHORT_LOG, WORK, LoadedCluster, Member, Unavailable, cleanup, initial_cluster, make_leader, query,
-                        restore, run, start_cluster, step, wait)
+from two_builds import (NEW, OLD, SHORT_LOG, WORK, LoadedCluster, Member, Recorder, Unavailable, cleanup, initial_cluster,
+                        make_leader, query, restore, run, start_cluster, step, wait)
 
-NOTE_KIND = 200  # the entry kind of next-release.patch
+HAS_FAILPOINTS = b"ETCLITE_FAILPOINT" in (NEW / "etclite").read_bytes()
 
 
 def is_migrated(path):
-    return query(path, "SELECT count(*) FROM sqlite_schema WHERE name = 'notes'") == 1
+    return query(path, "SELECT max(number) FROM schema_migrations") > 3
 
 
 def wait_until_finalizable(member):
@@ -19,6 +22,12 @@ def wait_until_finalizable(member):
 
 class RollingUpgrade(LoadedCluster):
     index_before_finalizing = 0
+
+    def __init__(self):
+        self.remote = f":local:{WORK / 'remote'}"
+        super().__init__("abc", [*SHORT_LOG, "--archive-remote", self.remote])
+        self.recorder = Recorder(self.members)
+        self.good = self.members[0].put("app/setting", "right")["header"]["revision"]
 
     def forward(self):
         a, b, c = self.members
@@ -34,9 +43,10 @@ class RollingUpgrade(LoadedCluster):
         c.stop()
         assert "(c) is not connected" in a.finalize("--yes", succeeds=False)
         c.start(NEW)
-        wait("the new etcd version", lambda: c.call("/version", method="GET")["etcdcluster"] == "3.99.0")
         wait_until_finalizable(a)
         assert "Nothing was changed" in a.finalize(succeeds=False)
+        self.heal(a)
+        assert a.upgrade()["format"] == 1
 
     def back(self):
         a, b, c = self.members
@@ -68,9 +78,12 @@ class RollingUpgrade(LoadedCluster):
         c.process.send_signal(signal.SIGSTOP)
         assert a.upgrade(format=2)["format"] == 2
         c.stop(signal.SIGKILL)
-        assert b.process.wait(60) == -signal.SIGKILL and not is_migrated(b.state)
+        if HAS_FAILPOINTS:
+            assert b.process.wait(60) == -signal.SIGKILL and not is_migrated(b.state)
+        else:
+            b.stop(signal.SIGKILL)
         a.stop(signal.SIGKILL)
-        b.expect_no_rollback("raises the cluster to format 2")
+        b.expect_no_rollback("cannot be rolled back")
         a.spawn(NEW)
         b.start(NEW)
         c.spawn(OLD)
@@ -78,11 +91,9 @@ class RollingUpgrade(LoadedCluster):
         assert not is_migrated(c.state)
         self.catch_up_by_snapshot(c, NEW)
 
-    def heal(self):
-        step("a member heals in the new format")
-        member = self.members[0]
+    def heal(self, member):
+        step("a member heals")
         member.stop()
-        member.expect_no_rollback("cannot be rolled back")
         for path in member.directory.glob("member/tree.db*"):
             path.unlink()
         member.start(NEW)
@@ -90,10 +101,20 @@ class RollingUpgrade(LoadedCluster):
 
     def verify(self):
         a, b, c = self.members
+        a.put("app/setting", "wrong")
+        self.recorder.stop(signal.SIGKILL)
+        self.recorder.start(NEW)
         keys = self.stop_load()
-        for member in self.members:
-            member.stop()
-            member.start(NEW)
+        self.recorder.stop(signal.SIGTERM)
+        run(OLD / "etcliteutl", "verify", self.recorder.directory)
+        step("history and revert cross the change of format")
+        for source in ([], ["--source", self.archive], ["--archive-remote", self.remote]):
+            control = [NEW / "etclitectl", "--endpoints", b.url]
+            wait("the history", lambda: "wrong" in run(*control, "history", "app/setting", *source))  # noqa: B023
+            assert "right" in run(*control, "history", "app/setting", *source)
+            run(*control, "revert", "app/", "--to", f"@{self.good}", "--force", "--yes", *source)
+            assert "right" in run(*control, "get", "app/setting")
+            a.put("app/setting", "wrong")
         for member in self.members:
             member.stop()
             run(NEW / "etcliteutl", "check", member.directory)
@@ -104,9 +125,11 @@ class RollingUpgrade(LoadedCluster):
         for base in self.archive.glob("*/base-*"):
             if int(base.name.split("-")[1]) > self.index_before_finalizing:
                 base.unlink()
-        restored = restore("from-archive", NEW, NEW, ["--archive", self.archive], keys)
-        notes = {query(member.state, "SELECT max(entry) FROM notes") for member in (a, b, c, restored)}
-        assert len(notes) == 1 and None not in notes, f"the entries of the new kind had different effects: {notes}"
+        for name, source in (("from-archive", ["--archive", self.archive]), ("from-remote", ["--archive-remote", self.remote])):
+            assert is_migrated(restore(name, NEW, NEW, source, keys).state)
+        before = Member("before-finalizing")
+        run(NEW / "etcliteutl", "restore", "--archive-remote", self.remote, "--to", f"@{self.good}", *before.identity)
+        before.start(OLD)
         report = run(OLD / "etcliteutl", "restore", "--archive", self.archive, "--data-dir", WORK / "partial", succeeds=False)
         assert "cannot be rolled back" in report and "Choose" not in report, report
         for command in (["verify", self.archive], ["status", a.directory, b.directory]):
@@ -126,7 +149,9 @@ def add_learner(name, members):
 
 def join():
     step("a learner must support the format too, and an old program cannot join afterwards")
-    [founder] = start_cluster({"founder": NEW}, ["--max-learners=2"])
+    [founder] = start_cluster({"founder": OLD}, ["--max-learners=2"])
+    founder.stop()
+    founder.start(NEW)
     learner = add_learner("learner", [founder])
     assert "is not connected" in founder.finalize("--yes", succeeds=False)
     learner.start(NEW)
@@ -147,12 +172,12 @@ def join():
 
 
 def race():
-    step("mixed programs found a cluster; a member is rolled back while the finalizing entry is not yet committed")
-    members = x, y, z = start_cluster({"x": NEW, "y": NEW, "z": OLD}, ["--election-timeout=5000"])
-    z.stop()
-    z.start(NEW)
+    step("a member is rolled back while the finalizing entry is not yet committed")
+    members = x, y, z = start_cluster(dict.fromkeys("xyz", OLD), ["--election-timeout=5000"])
+    for member in members:
+        member.stop()
+        member.start(NEW)
     make_leader(x, members)
-    wait("the new etcd version", lambda: y.call("/version", method="GET")["etcdcluster"] == "3.99.0")
     # The commit waits for this slow disk.
     y.stop()
     y.start(NEW, failpoint="log.append.begin:10000ms")
@@ -167,19 +192,30 @@ def race():
     z.expect_exit("the cluster has a newer format")
     z.start(NEW)
     assert z.upgrade()["format"] == 2
-    wait("an entry of the new kind", lambda: query(z.raft_log, f"SELECT count(*) FROM log WHERE kind = {NOTE_KIND}"))
+
+
+def bootstrap():
+    step("a new cluster waits beside an old member, and then finalizes itself")
+    for names, flags in (("pq", []), ("st", ["--auto-join"])):
+        members = new, old = start_cluster(dict(zip(names, (NEW, OLD))), flags)
+        new.put("/key", "value")
+        assert old.upgrade()["format"] == 1
+        old.stop()
+        old.start(NEW)
+        for path in (path for member in members for path in (member.state, member.raft_log)):
+            wait("the new format", lambda path=path: is_migrated(path))
 
 
 def rolling():
-    upgrade = RollingUpgrade("abc", SHORT_LOG)
+    upgrade = RollingUpgrade()
     upgrade.forward()
     upgrade.back()
     upgrade.finalize()
-    upgrade.heal()
+    upgrade.heal(upgrade.members[0])
     upgrade.verify()
 
 
-for scenario in (join, race, rolling):
+for scenario in (join, bootstrap, *[race] * HAS_FAILPOINTS, rolling):
     with cleanup:
         scenario()
 step("passed")

@@ -1,0 +1,62 @@
+import Foundation
+import Testing
+
+@Suite("Bytes in the SQL views", .blocking, .enabled(if: Program.isInstalled("sqlite3"), "needs sqlite3"))
+struct SQLViewTests {
+    /// Checks the files of a stopped member and its `history --into`, and returns the views that have literals.
+    static func checkViews(of directory: String, in testDir: TestDirectory) throws -> String {
+        let files = ["--v2", "--v3"].map { testDir("changes\($0).db") }
+        for (api, file) in zip(["--v2", "--v3"], files) {
+            let run = try Program.etcliteutl("history", directory, "/", "--prefix", api, "--into", file)
+            try #require(run.succeeded, "\(run.text)")
+        }
+        let script = Repository.endToEndTests + "/Clients/sql_views.py"
+        let run = try Run(
+            Program.python.path, [script, Repository.root + "/docs/sql.md", directory] + files, seconds: 300)
+        try #require(run.succeeded, "\(run.text)")
+        return run.text
+    }
+
+    @Test func everyViewShowsTextAsTextAndAllElseAsALiteral() throws {
+        let member = try RevertFixture(flags: ["--bcrypt-cost", "4"])
+        let texts = ["", "blue", "한국어 설정", "two\n\tlines", "\u{FFFD}", "\u{1B}[2K", "k8s\0\n", "\u{9B}"].map {
+            Array($0.utf8)
+        }
+        let samples = texts + [[0xa9, 0x20], [0xe4, 0xb8], [0xe0, 0x82, 0xa9]]
+        func escaped(_ bytes: [UInt8]) -> String { bytes.map { String(format: "%%%02X", $0) }.joined() }
+        for sample in samples {
+            for key in [Array("/config/colour".utf8), Array("/config/x".utf8) + sample] {
+                for value in [sample, Array(repeating: 0x61, count: 200) + sample] {
+                    let body = ["key": Data(key).base64EncodedString(), "value": Data(value).base64EncodedString()]
+                    try #require(try member.v3.call("kv/put", body) != nil)
+                    let path = "/v2/keys/config/" + escaped(Array(key.dropFirst(8))) + "?value=" + escaped(value)
+                    try #require(try member.v2.request("PUT", path).isSuccess)
+                }
+            }
+        }
+        let (user, role) = ("eve\u{1B}@home", "role\u{7}")
+        for words in [
+            ["user", "add", "root:r"], ["user", "add", user + ":e"], ["role", "add", role],
+            ["user", "grant-role", user, role],
+            ["role", "grant-permission", role, "readwrite", "/config/", "/config0\u{1B}"], ["auth", "enable"],
+            ["--user", user + ":e", "del", "/config/colour"],
+        ] {
+            let run = try Run(
+                Program.client, ["--endpoints", "127.0.0.1:\(member.server.port)"] + words,
+                environment: ["ETCDCTL_API": "3"])
+            try #require(run.succeeded, "\(words): \(run.text)")
+        }
+        try member.server.stop()
+        let views = try Self.checkViews(of: member.server.directory, in: member.testDir)
+        #expect(views == "entries history v2_events v2_keys v3_keys v3_permissions v3_revisions\n")
+        let children = "select count(*) from v2_keys where parent = '/config'"
+        #expect(
+            try Program.sqlite3(member.server.directory + "/member/tree.db", children).text == "\(samples.count + 1)\n")
+        let deleter = "select user from history where action = 'delete'"
+        for file in try Run("sh", ["-c", "ls \(member.server.directory)/member/history/log-*.db | tail -n 1"]).text
+            .split(separator: "\n") + [member.testDir("changes--v3.db")[...]]
+        {
+            #expect(try Program.sqlite3(String(file), deleter).text == "X'6576651B40686F6D65'\n")
+        }
+    }
+}
