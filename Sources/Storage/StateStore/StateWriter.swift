@@ -327,7 +327,8 @@ package final class StateWriter {
         func isNew(_ positions: LastChanges.Indexes) -> Bool { isFirstTime && changes[positions.first].isNew }
         let rows = newest.filter { changes[$0.last].node != nil && !changes[$0.last].path.isRoot }
         let new = rows.count(where: isNew)
-        let (insert, upsert): (RowInserter, RowInserter) = (inserters.newNode, inserters.node)
+        let insert: RowInserter = inserters.newNode
+        let upsert: RowInserter = inserters.node
         insert.expect(new)
         upsert.expect(rows.count - new)
         for positions in newest {

@@ -34,7 +34,8 @@ struct SQLViewTests {
                 }
             }
         }
-        let (user, role) = ("eve\u{1B}@home", "role\u{7}")
+        let user = "eve\u{1B}@home"
+        let role = "role\u{7}"
         for words in [
             ["user", "add", "root:r"], ["user", "add", user + ":e"], ["role", "add", role],
             ["user", "grant-role", user, role],

@@ -67,12 +67,10 @@ struct QuotaAlarmTests {
         func alarms(after changes: MembershipChange...) -> [Member.Alarm] {
             changes.reduce([Member(id: id, peerURLs: [])]) { MembershipRules.applying($1, to: $0) }[0].activeAlarms
         }
-        let (raise, clear) = (
-            MembershipChange.alarm(id, .noSpace, isRaised: true), MembershipChange.alarm(id, .noSpace, isRaised: false)
-        )
-        let (hold, disarm) = (
-            MembershipChange.operatorAlarm(id, isRaised: true), MembershipChange.operatorAlarm(id, isRaised: false)
-        )
+        let raise = MembershipChange.alarm(id, .noSpace, isRaised: true)
+        let clear = MembershipChange.alarm(id, .noSpace, isRaised: false)
+        let hold = MembershipChange.operatorAlarm(id, isRaised: true)
+        let disarm = MembershipChange.operatorAlarm(id, isRaised: false)
         #expect(alarms(after: raise, clear) == [] && alarms(after: raise, disarm) == [])
         #expect(alarms(after: hold, raise, clear) == [.noSpace] && alarms(after: raise, hold, clear) == [.noSpace])
         #expect(alarms(after: hold, disarm, raise, clear) == [])
