@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
+	"unsafe"
 )
 
 // Outgoing connections come from 127.0.0.1, so they cannot take a port of this address while its server is down.
@@ -173,12 +174,14 @@ func (c cluster) connection(client int) connection {
 	return m.connections[client/len(c)%len(m.connections)]
 }
 
-// cpuMicroseconds returns the user and system time of all members; see proc_pid_stat(5).
+// cpuMicroseconds returns the user and system time of all members. /proc has it only in steps of 10 ms.
 func (c cluster) cpuMicroseconds() (sum float64) {
-	const userField, systemField, microsecondsPerTick = 13, 14, 10_000
 	for _, m := range c {
-		fields := strings.Fields(readFile(fmt.Sprintf("/proc/%d/stat", m.Pid)))
-		sum += float64(must(strconv.Atoi(fields[userField]))+must(strconv.Atoi(fields[systemField]))) * microsecondsPerTick
+		var used syscall.Timespec
+		clock := ^m.Pid<<3 | 2 // What clock_getcpuclockid(3) returns on Linux.
+		_, _, failure := syscall.Syscall(syscall.SYS_CLOCK_GETTIME, uintptr(clock), uintptr(unsafe.Pointer(&used)), 0)
+		check(failure == 0, "the CPU clock of %s: %v", m.peer, failure)
+		sum += float64(used.Nano()) / 1000
 	}
 	return sum
 }
