@@ -47,13 +47,6 @@ func (d badDay) clients() []badDayClient {
 }
 
 // ctlProgram returns the command-line client that belongs to the server of this job.
-func ctlProgram() string {
-	if current.Server == "etcd" {
-		return filepath.Join(filepath.Dir(*etcdFile), "etcdctl")
-	}
-	return program("etclitectl")
-}
-
 // arrange puts the member that the fault hits first, and a follower last.
 func (t target) arrange(hosts []*host, leader *host) {
 	place := 1
@@ -131,7 +124,7 @@ func (d badDay) startClients(hosts []*host) {
 			c.interval.Seconds(), requestDeadline.Seconds(), leaseTTL.Seconds()))
 		command := exec.Command(filepath.Join(filepath.Dir(must(os.Executable())), words[0]), words[1:]...)
 		// Also keeps the settings of a proxy from the clients.
-		command.Env = []string{"GOMAXPROCS=1", "CTL=" + ctlProgram()}
+		command.Env = []string{"GOMAXPROCS=1", "CTL=" + ctlProgram(current.Server)}
 		if d.users == commandsWithPasswords {
 			command.Env = append(command.Env, "ETCDCTL_USER=root:"+password)
 		}

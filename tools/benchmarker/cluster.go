@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -21,6 +22,13 @@ func program(name string) string {
 		return *etcdFile
 	}
 	return *binDirectory + "/" + name
+}
+
+func ctlProgram(server string) string {
+	if server == "etcd" {
+		return filepath.Join(filepath.Dir(*etcdFile), "etcdctl")
+	}
+	return program("etclitectl")
 }
 
 func scratch(name string) string { return current.Directory + "/" + name }
@@ -116,20 +124,28 @@ func (m *member) isLeader() bool {
 type cluster []*member
 
 func startCluster(server string, count int, flags ...string) cluster {
-	return startClusterBehind(func(address string) string { return address }, server, count, flags...)
+	return startClusterBehind(noRelay, server, count, flags...)
 }
 
+func noRelay(address string) string { return address }
+
 // startClusterBehind lets `relay` turn the address of each peer port into the one that the other members dial.
-func startClusterBehind(relay func(string) string, server string, count int, flags ...string) (c cluster) {
+func startClusterBehind(relay func(string) string, server string, count int, flags ...string) cluster {
+	c := newCluster("m", relay, count)
+	syncDisk()
+	c.start(server, flags...)
+	return c
+}
+
+// newCluster does not start the members. Their names, and so their directories, begin with `prefix`.
+func newCluster(prefix string, relay func(string) string, count int) (c cluster) {
 	addresses, peers := freeAddresses(3*count), []string{}
 	for i := 0; i < count; i++ {
-		peers = append(peers, fmt.Sprintf("m%d=https://%s", i, relay(addresses[i])))
+		peers = append(peers, fmt.Sprintf("%s%d=https://%s", prefix, i, relay(addresses[i])))
 	}
 	for i := range peers {
 		c = append(c, newMember(peers, i, addresses[i], addresses[count+i], addresses[2*count+i]))
 	}
-	syncDisk()
-	c.start(server, flags...)
 	return c
 }
 

@@ -12,6 +12,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 )
 
 // A message is an encoded protobuf message.
@@ -20,15 +21,27 @@ type message []byte
 // encode returns a message with the fields 1, 2 and so on. It skips a field that is nil.
 func encode(fields ...any) (m message) {
 	for i, field := range fields {
-		tag := byte(i+1) << 3
+		tag := uint64(i+1) << 3
 		switch value := field.(type) {
 		case int:
-			m = binary.AppendUvarint(append(m, tag), uint64(value))
+			m = binary.AppendUvarint(binary.AppendUvarint(m, tag), uint64(value))
 		case message:
-			m = append(binary.AppendUvarint(append(m, tag|2), uint64(len(value))), value...)
+			m = append(binary.AppendUvarint(binary.AppendUvarint(m, tag|2), uint64(len(value))), value...)
 		case string:
-			m = append(binary.AppendUvarint(append(m, tag|2), uint64(len(value))), value...)
+			m = append(binary.AppendUvarint(binary.AppendUvarint(m, tag|2), uint64(len(value))), value...)
 		}
+	}
+	return m
+}
+
+// option returns a message with only the given field.
+func option(field int, value any) message { return encode(append(make([]any, field-1), value)...) }
+
+// with returns a message that also has the fields of the others.
+func (m message) with(others ...message) message {
+	m = m[:len(m):len(m)]
+	for _, other := range others {
+		m = append(m, other...)
 	}
 	return m
 }
@@ -59,6 +72,11 @@ func (m message) child(field uint64) (result message) {
 	return result
 }
 
+func (m message) count(field uint64) (result int) {
+	m.each(field, func(int, message) { result++ })
+	return result
+}
+
 // revision returns the revision in a response's header.
 func (m message) revision() int { return m.child(1).number(3) }
 
@@ -84,7 +102,10 @@ func newConnection(url string, identity *tls.Config, source net.IP) connection {
 func (c connection) exchange(method string, body io.Reader, read func(io.Reader, int) error) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	request := must(http.NewRequestWithContext(ctx, "POST", c.url+"/etcdserverpb."+method, body))
+	if !strings.Contains(method, ".") {
+		method = "etcdserverpb." + method
+	}
+	request := must(http.NewRequestWithContext(ctx, "POST", c.url+"/"+method, body))
 	request.Header = http.Header{"Content-Type": {"application/grpc"}, "Te": {"trailers"}}
 	response, err := c.transport.RoundTrip(request)
 	if err != nil {

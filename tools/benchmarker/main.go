@@ -26,8 +26,9 @@ import (
 var (
 	binDirectory     = flag.String("bin", "", "the `directory` of etclite, etclitectl and etcliteutl (default: a new release build)")
 	etcdFile         = flag.String("etcd", "", "the `file` of an etcd 3.5, from 3.5.8 on (default: that of Debian 13)")
-	only             = flag.String("only", "single,cluster,round-trips,slow-disk,kubernetes,everyday,large,recovery,fleet,import,history,recorder,archive", "the `groups` to run")
-	rounds           = flag.Int("rounds", 3, "the runs of each group against each server")
+	only             = flag.String("only", "single,cluster,round-trips,slow-disk,kubernetes,everyday,large,recovery,fleet,import,history,recorder,archive", "the `groups` to run; there is also operations")
+	selectedCases    = flag.String("cases", "", "a regular `expression` for the cases of the group operations (default: all)")
+	rounds           = flag.Int("rounds", 3, "the runs of each group against each server; 1 for operations, unless given")
 	duration         = flag.Duration("duration", 3*time.Second, "the length of a short load; long ones take a multiple")
 	scale            = flag.Float64("scale", 1, "a `factor` for the numbers of keys, changes, watchers and fleet clients")
 	dataDirectory    = flag.String("data", "/var/tmp", "a `directory` on the disk to measure")
@@ -38,7 +39,11 @@ var (
 )
 
 // A job is what a child process does.
-type job struct{ Group, Server, Directory, Cgroup string }
+type job struct {
+	Group, Server, Directory, Cgroup string
+	// For the group operations, the index in `batches`.
+	Batch int
+}
 
 const jobVariable = "BENCHMARK_JOB"
 
@@ -60,12 +65,18 @@ func main() {
 		runJob()
 		return
 	}
+	if *only == operationsGroup {
+		compareOperations()
+		return
+	}
+	check(*selectedCases == "", "--cases needs --only %s", operationsGroup)
 	var selected []group
 	for _, name := range strings.Split(*only, ",") {
 		if name == "everyday" && os.Getuid() != 0 {
 			log.Print("skipping the group everyday, which mounts a file system; run it as root")
 			continue
 		}
+		check(name != operationsGroup, "the group %s has a report of its own; run it alone", name)
 		selected = append(selected, findGroup(name))
 	}
 	if *outputDirectory == "" {
@@ -87,7 +98,11 @@ func runJob() {
 	debug.SetGCPercent(400) // Leaves more CPU time to the servers.
 	createAuthority()
 	measured := figures{}
-	findGroup(current.Group).measure(measured)
+	if current.Group == operationsGroup {
+		batches()[current.Batch].measure(measured)
+	} else {
+		findGroup(current.Group).measure(measured)
+	}
 	must(0, json.NewEncoder(os.Stdout).Encode(measured))
 }
 
@@ -102,7 +117,7 @@ func runRounds(selected []group, results *results) (failed int) {
 				if results.Runs[name] != nil {
 					continue
 				}
-				measured, err := runChild(interrupt, g, server, results.Setup.LimitsWrites)
+				measured, err := runChild(interrupt, job{Group: g.name, Server: server}, results.Setup.LimitsWrites)
 				check(interrupt.Err() == nil, "interrupted; the same command continues")
 				if err != nil {
 					failed++
@@ -118,8 +133,8 @@ func runRounds(selected []group, results *results) (failed int) {
 	return failed
 }
 
-func runChild(interrupt context.Context, g group, server string, limitsWrites bool) (measured figures, err error) {
-	next := job{Group: g.name, Server: server, Directory: must(os.MkdirTemp(must(filepath.Abs(*dataDirectory)), "etclite-benchmark-"))}
+func runChild(interrupt context.Context, next job, limitsWrites bool) (measured figures, err error) {
+	next.Directory = must(os.MkdirTemp(must(filepath.Abs(*dataDirectory)), "etclite-benchmark-"))
 	defer os.RemoveAll(next.Directory)
 	if limitsWrites {
 		if next.Cgroup, err = createLimitedCgroup(); err != nil {
@@ -128,7 +143,7 @@ func runChild(interrupt context.Context, g group, server string, limitsWrites bo
 		defer os.Remove(next.Cgroup)
 	}
 	var namespaces uintptr
-	if g.name == "everyday" {
+	if next.Group == "everyday" {
 		namespaces = syscall.CLONE_NEWNS // Its mount then ends with it.
 	}
 	return next.run(interrupt, time.Duration(math.Max(1, *scale)*float64(8*time.Minute))+60**duration, os.Stderr, namespaces)

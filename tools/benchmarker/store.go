@@ -51,8 +51,8 @@ func (c connection) watch(creation message, consume func(pair message)) {
 }
 
 // putTransaction returns a transaction of one put. Concatenated, they form a larger transaction.
-func putTransaction(key string, value message) message {
-	return encode(nil, encode(nil, encode(key, value)))
+func putTransaction(key string, value message, options ...message) message {
+	return encode(nil, encode(nil, encode(key, value).with(options...)))
 }
 
 // A store is a set of v3 keys whose values the client knows.
@@ -68,16 +68,29 @@ type store struct {
 // fill creates the keys in random order, so that neighbours do not share pages by accident.
 func fill(c cluster, prefix string, count, meanBytes int) *store {
 	s := &store{cluster: c, prefix: prefix, meanBytes: meanBytes, versions: make([]int, count)}
-	order, batch := rand.Perm(count), 100_000/(meanBytes+1000)+1
+	s.putAll(nil)
+	s.verify()
+	return s
+}
+
+// overwriteAll gives each key a new value, in another random order. `options` are further fields of each PutRequest.
+func (s *store) overwriteAll(options message) {
+	for n := range s.versions {
+		s.versions[n]++
+	}
+	s.putAll(options)
+}
+
+func (s *store) putAll(options message) {
+	count := len(s.versions)
+	order, batch := rand.Perm(count), 100_000/(s.meanBytes+1000)+1
 	each(8, (count+batch-1)/batch, func(client, n int) {
 		var transaction message
 		for i := n * batch; i < (n+1)*batch && i < count; i++ {
-			transaction = append(transaction, putTransaction(s.key(order[i]), s.value(order[i]))...)
+			transaction = append(transaction, putTransaction(s.key(order[i]), s.value(order[i]), options)...)
 		}
-		c.connection(client).do("KV/Txn", transaction)
+		s.connection(client).do("KV/Txn", transaction)
 	})
-	s.verify()
-	return s
 }
 
 func (s *store) key(n int) string {
