@@ -9,13 +9,17 @@ import (
 	"strings"
 )
 
-// arguments splits a command line, in which PAST stands for the revision that the suite has noted.
+// arguments splits a command line, in which @PAST stands for the revision that the suite has noted.
 func (s *subject) arguments(line string) []string {
 	return strings.Fields(strings.ReplaceAll(line, "@PAST", fmt.Sprint("@", s.past)))
 }
 
 func (s *subject) ctlCommand(line string) *exec.Cmd {
-	command := exec.Command(ctlProgram(s.server), append(s.cluster[0].clientFlags(), s.arguments("--command-timeout 5m "+line)...)...)
+	m := *s.cluster[0]
+	if strings.Contains(line, "--v2") {
+		m.url = "https://" + m.httpAddress
+	}
+	command := exec.Command(ctlProgram(s.server), append(m.clientFlags(), s.arguments("--command-timeout 5m "+line)...)...)
 	command.Env = []string{"ETCDCTL_API=3", "TMPDIR=" + current.Directory}
 	return command
 }
