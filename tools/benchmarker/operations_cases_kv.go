@@ -157,9 +157,9 @@ func compactAll(s *subject) action {
 
 func listInPages(s *subject) action {
 	return func(client, _ int) {
-		page := s.items / 10
+		page, end := s.items/10, endOfKeys()
 		for first := 0; first < s.items; first += page {
-			response := s.expect(client, "KV/Range", encode(s.keys.key(first), keyPrefix+"0", page), has(pairsField, page))
+			response := s.expect(client, "KV/Range", encode(s.keys.key(first), end, page), has(pairsField, page))
 			check(string(response.child(pairsField).child(keyField)) == s.keys.key(first+page-1), "a page ends with a wrong key")
 		}
 	}

@@ -2,6 +2,11 @@ package main
 
 // The parts from which the tables of the group operations build their gRPC cases.
 
+import (
+	"fmt"
+	"math/rand"
+)
+
 // A verdict tells whether a response is right.
 type verdict func(s *subject, response message) bool
 
@@ -77,4 +82,9 @@ func oneKey(options ...message) question {
 	return func(s *subject, n int) message { return encode(s.key(n)).with(options...) }
 }
 
-func everyKey(options ...message) question { return fixed(allKeys.with(options...)) }
+// endOfKeys differs for each call, because etclite remembers the count of a range at a revision.
+func endOfKeys() string { return fmt.Sprint(keyPrefix, "/~", rand.Int()) }
+
+func everyKey(options ...message) question {
+	return func(*subject, int) message { return encode(keyPrefix+"/", endOfKeys()).with(options...) }
+}
