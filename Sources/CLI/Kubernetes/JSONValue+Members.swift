@@ -1,3 +1,4 @@
+import FoundationEssentials
 import GoCompat
 
 /// Construction of and access to decoded objects. Unlike the subscript, `member` matches names exactly, as Kubernetes
@@ -9,18 +10,7 @@ extension JSONValue {
     package init(_ number: some BinaryInteger) { self = .number(Array(String(number).utf8)) }
 
     /// A string with the bytes in base64 (RFC 4648 §4).
-    package init(base64 bytes: [UInt8]) {
-        let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
-        var text: [UInt8] = []
-        for start in stride(from: 0, to: bytes.count, by: 3) {
-            let group = bytes[start...].prefix(3)
-            let bits = group.reduce(0) { $0 << 8 | Int($1) } << (8 * (3 - group.count))
-            for digit in 0..<4 {
-                text.append(digit <= group.count ? alphabet[bits >> (18 - 6 * digit) & 63] : UInt8(ascii: "="))
-            }
-        }
-        self = .string(text)
-    }
+    package init(base64 bytes: [UInt8]) { self = .string(Array(Data(bytes).base64EncodedData())) }
 
     /// For example `member("spec", "clusterIP")`.
     package func member(_ path: String...) -> JSONValue? {

@@ -30,14 +30,23 @@ struct DisplayLines {
 
     /// Adds a dump with 16 bytes to a line, like `xxd`.
     mutating func add(binary: ArraySlice<UInt8>) {
+        let space: UInt8 = UInt8(ascii: " ")
+        var line: [UInt8] = []
         var rest = binary
         while !rest.isEmpty, !isTruncated {
             let row = rest.prefix(16)
-            let digits = stride(from: 0, to: row.count, by: 4).map { Hex.encoded(row.dropFirst($0).prefix(4)) }
-                .joined(separator: " ")
-            let letters = String(decoding: row.map { $0 >= 0x20 && $0 < 0x7f ? $0 : UInt8(ascii: ".") }, as: UTF8.self)
-            let offset = GoFormat.hex(UInt64(binary.count - rest.count), width: 6)
-            add(offset + "  " + ColumnLayout.padded(digits, to: 37) + letters)
+            line.removeAll(keepingCapacity: true)
+            line += GoFormat.hex(UInt64(binary.count - rest.count), width: 6).utf8
+            line.append(space)
+            let lettersStart: Int = line.count + 38
+            for (column, byte) in row.enumerated() {
+                if column % 4 == 0 { line.append(space) }
+                line.append(Hex.digit(byte >> 4))
+                line.append(Hex.digit(byte & 0xf))
+            }
+            line += repeatElement(space, count: lettersStart - line.count)
+            for byte in row { line.append(byte >= 0x20 && byte < 0x7f ? byte : UInt8(ascii: ".")) }
+            add(String(decoding: line, as: UTF8.self))
             rest = rest.dropFirst(16)
         }
     }

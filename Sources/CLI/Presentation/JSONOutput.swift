@@ -31,7 +31,7 @@ extension Array: JSONConvertible where Element: JSONConvertible {
 /// A byte string as text. If it is not valid UTF-8, its member `NAME` is followed by `NAMEBase64`, so that nothing is
 /// lost.
 package struct JSONBytes: JSONConvertible {
-    fileprivate let bytes: [UInt8]
+    private let bytes: [UInt8]
 
     package init(_ bytes: [UInt8]) { self.bytes = bytes }
 
@@ -43,9 +43,10 @@ extension JSONValue: JSONConvertible, ExpressibleByDictionaryLiteral {
     /// An object with its members in this order. A nil value omits its member.
     package init(dictionaryLiteral fields: (String, (any JSONConvertible)?)...) {
         var members: [Member] = []
+        members.reserveCapacity(fields.count)
         for case (let name, let value?) in fields {
             members.append((Array(name.utf8), value.json))
-            if let bytes = (value as? JSONBytes)?.bytes, !SafeText.isUTF8(bytes[...]) {
+            if type(of: value) == JSONBytes.self, case .string(let bytes) = value.json, !SafeText.isUTF8(bytes[...]) {
                 members.append((Array("\(name)Base64".utf8), JSONValue(base64: bytes)))
             }
         }
@@ -64,14 +65,34 @@ extension JSONValue: JSONConvertible, ExpressibleByDictionaryLiteral {
 
     /// The value on one line that is safe for a terminal.
     package var line: String {
+        var text: [UInt8] = []
+        text.reserveCapacity(256)
+        append(to: &text)
+        return String(decoding: text, as: UTF8.self)
+    }
+
+    private func append(to text: inout [UInt8]) {
         switch self {
-        case .null: "null"
-        case .bool(let value): "\(value)"
-        case .number(let digits): String(decoding: digits, as: UTF8.self)
-        case .string(let bytes): Self.quoted(bytes)
-        case .array(let values): "[" + values.map(\.line).joined(separator: ",") + "]"
+        case .null: text += "null".utf8
+        case .bool(let value): text += value.description.utf8
+        case .number(let digits): text += digits
+        case .string(let bytes): Self.append(quoting: bytes, to: &text)
+        case .array(let values):
+            text.append(UInt8(ascii: "["))
+            for (offset, value) in values.enumerated() {
+                if offset > 0 { text.append(UInt8(ascii: ",")) }
+                value.append(to: &text)
+            }
+            text.append(UInt8(ascii: "]"))
         case .object(let members):
-            "{" + members.map { Self.quoted($0.name) + ":" + $0.value.line }.joined(separator: ",") + "}"
+            text.append(UInt8(ascii: "{"))
+            for (offset, member) in members.enumerated() {
+                if offset > 0 { text.append(UInt8(ascii: ",")) }
+                Self.append(quoting: member.name, to: &text)
+                text.append(UInt8(ascii: ":"))
+                member.value.append(to: &text)
+            }
+            text.append(UInt8(ascii: "}"))
         }
     }
 
@@ -103,29 +124,25 @@ extension JSONValue: JSONConvertible, ExpressibleByDictionaryLiteral {
             output.add(label + "{", depth: depth)
             for (offset, member) in members.enumerated() where !output.isTruncated {
                 let comma = offset + 1 < members.count ? "," : ""
-                member.value.write(to: &output, depth: depth + 1, label: Self.quoted(member.name) + ": ", suffix: comma)
+                member.value.write(
+                    to: &output, depth: depth + 1, label: JSONValue.string(member.name).line + ": ", suffix: comma)
             }
             output.add("}" + suffix, depth: depth)
         default: output.add(label + line + suffix, depth: depth)
         }
     }
 
-    private static func quoted(_ bytes: [UInt8]) -> String {
-        if bytes.allSatisfy({ $0 >= 0x20 && $0 < 0x7f && $0 != UInt8(ascii: "\"") && $0 != UInt8(ascii: "\\") }) {
-            return "\"" + String(decoding: bytes, as: UTF8.self) + "\""
-        }
-        var text = "\""
-        for scalar in String(decoding: bytes, as: UTF8.self).unicodeScalars {
+    private static func append(quoting bytes: [UInt8], to text: inout [UInt8]) {
+        text.append(UInt8(ascii: "\""))
+        Escaping.append(bytes[...], to: &text) { scalar in
             switch scalar {
-            case "\"": text += "\\\""
-            case "\\": text += "\\\\"
-            case "\n": text += "\\n"
-            case "\t": text += "\\t"
-            case _ where SafeText.isUnsafe(scalar):
-                for unit in scalar.utf16 { text += "\\u" + GoFormat.hex(UInt64(unit), width: 4) }
-            default: text.unicodeScalars.append(scalar)
+            case "\"": "\\\""
+            case "\\": "\\\\"
+            case "\n": "\\n"
+            case "\t": "\\t"
+            default: SafeText.isUnsafe(scalar) ? Escaping.unicodeEscape(scalar) : nil
             }
         }
-        return text + "\""
+        text.append(UInt8(ascii: "\""))
     }
 }

@@ -17,6 +17,7 @@ package enum KeyFormat {
 
     /// Returns true for valid UTF-8 without control or format characters.
     package static func isText(_ bytes: [UInt8]) -> Bool {
+        if bytes.allSatisfy({ $0 >= 0x20 && $0 < 0x7f }) { return true }
         let text = String(decoding: bytes, as: UTF8.self)
         guard text.utf8.elementsEqual(bytes), ByteText.isPlain(text) else { return false }
         return text.unicodeScalars.allSatisfy { scalar in

@@ -72,6 +72,8 @@ package enum LineDiff {
     }
 
     private static func compare(_ old: [String], _ new: [String]) -> [Edit] {
+        // This is the worst case of the search, and the usual one for binary values and for those of one line.
+        if Set(old).isDisjoint(with: new) { return old.map { ("-", $0) } + new.map { ("+", $0) } }
         var removed = Set<Int>()
         var inserted = Set<Int>()
         let difference = new.difference(from: old)

@@ -4,33 +4,24 @@ import GoCompat
 package enum SafeText {
     /// Returns one line without quotes. Invalid UTF-8 is replaced.
     package static func escaped(_ bytes: some Collection<UInt8>) -> String {
-        if bytes.allSatisfy(isPrintableASCII) { return String(decoding: bytes, as: UTF8.self) }
-        var text = ""
-        for scalar in String(decoding: bytes, as: UTF8.self).unicodeScalars {
+        Escaping.text(bytes.withContiguousStorageIfAvailable { ArraySlice($0) } ?? ArraySlice(bytes)) { scalar in
             switch scalar {
-            case "\n": text += "\\n"
-            case "\r": text += "\\r"
-            case "\t": text += "\\t"
-            case _ where isUnsafe(scalar): text += "\\u{\(String(scalar.value, radix: 16))}"
-            default: text.unicodeScalars.append(scalar)
+            case "\n": "\\n"
+            case "\r": "\\r"
+            case "\t": "\\t"
+            default: isUnsafe(scalar) ? "\\u{\(String(scalar.value, radix: 16))}" : nil
             }
         }
-        return text
     }
 
     /// Keeps line breaks and tabs, and escapes the other unsafe characters as JSON does, so that JSON keeps its
     /// meaning.
     package static func printable(_ text: String) -> String {
-        if text.utf8.allSatisfy({ isPrintableASCII($0) || $0 == UInt8(ascii: "\n") }) { return text }
-        var result = ""
-        for scalar in text.unicodeScalars {
-            if isUnsafe(scalar), scalar != "\n", scalar != "\t" {
-                for unit in scalar.utf16 { result += "\\u" + GoFormat.hex(UInt64(unit), width: 4) }
-            } else {
-                result.unicodeScalars.append(scalar)
-            }
+        var text: String = text
+        if text.withUTF8({ $0.allSatisfy { isPrintableASCII($0) || $0 == UInt8(ascii: "\n") } }) { return text }
+        return Escaping.text(text.withUTF8 { ArraySlice($0) }) { scalar in
+            isUnsafe(scalar) && scalar != "\n" && scalar != "\t" ? Escaping.unicodeEscape(scalar) : nil
         }
-        return result
     }
 
     /// The same for a key range, whose zero bytes and invalid UTF-8 are harmless, and stay as etcdctl prints them.

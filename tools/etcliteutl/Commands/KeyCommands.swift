@@ -38,24 +38,26 @@ struct ListCommand: ParsableCommand {
     @OptionGroup var common: CommonOptions
 
     func run() throws {
+        var output: Output.Buffer = Output.Buffer()
+        defer { output.flush() }
         try target.files(common).read(KeyArgument(target.argument(prefix) ?? "", isPrefix: true), at: at) {
             view, keys, index in
             if let path = keys.subtree {
                 return try view.visitTree(path, at: index, recursive: recursive, hidden: hidden) {
-                    print($0, $1, in: .v2)
+                    print($0, $1, in: .v2, to: &output)
                 }
             }
             try view.scan(keys, at: index, withValues: common.json || long) { key, state in
-                print(key, state, in: .v3)
+                print(key, state, in: .v3, to: &output)
                 return .next
             }
         }
     }
 
-    private func print(_ key: [UInt8], _ state: KeyState, in space: KeySpace) {
-        if common.json { return Output.print(json: json(key, state, in: space)) }
+    private func print(_ key: [UInt8], _ state: KeyState, in space: KeySpace, to output: inout Output.Buffer) {
+        if common.json { return output.print(json: json(key, state, in: space)) }
         let suffix = state.isDirectory ? "/" : long ? "  " + ValueDisplay(state.value).summary : ""
-        Output.print(KeyFormat.format(key) + suffix)
+        output.print(KeyFormat.format(key) + suffix)
     }
 }
 

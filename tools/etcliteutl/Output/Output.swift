@@ -7,6 +7,27 @@ import Recovery
 
 /// Writes all of the tool's output. Text is made safe for a terminal, because any message may quote an untrusted file.
 enum Output {
+    /// Joins the short lines of a long listing, each of which would take a system call.
+    struct Buffer {
+        private var bytes: [UInt8] = []
+
+        mutating func print(_ text: String) { add(SafeText.printable(text)) }
+
+        /// The JSON is safe for a terminal already.
+        mutating func print(json: JSONValue) { add(json.line) }
+
+        private mutating func add(_ line: String) {
+            bytes += line.utf8
+            bytes.append(UInt8(ascii: "\n"))
+            if bytes.count >= 32 << 10 { flush() }
+        }
+
+        mutating func flush() {
+            if !bytes.isEmpty { write(bytes) }
+            bytes.removeAll(keepingCapacity: true)
+        }
+    }
+
     static var isTerminal: Bool { isatty(STDOUT_FILENO) != 0 }
 
     static func print(_ text: String) { write(line(text)) }

@@ -2,22 +2,16 @@
 package enum GoFormat {
     /// Go's `%q`: a double-quoted string with unprintable characters escaped. The bytes need not be valid UTF-8.
     package static func quoted(_ bytes: [UInt8]) -> String {
-        var result = "\""
-        var parser = UTF8.ForwardParser()
-        var iterator = bytes.makeIterator()
-        var position = 0
-        while position < bytes.count {
-            switch parser.parseScalar(from: &iterator) {
-            case .valid(let encoded):
-                result += escaped(UTF8.decode(encoded))
-                position += encoded.count
-            case .error(let length):
-                for byte in bytes[position...].prefix(length) { result += "\\x" + hex(UInt64(byte), width: 2) }
-                position += length
-            case .emptyInput: position = bytes.count
-            }
-        }
-        return result + "\""
+        var result: [UInt8] = [UInt8(ascii: "\"")]
+        result.reserveCapacity(bytes.count + 2)
+        Escaping.append(
+            bytes[...], to: &result, invalid: { escapedBytes[Int($0)] }, escape: escaped)
+        result.append(UInt8(ascii: "\""))
+        return String(decoding: result, as: UTF8.self)
+    }
+
+    private static let escapedBytes: [String] = (0...UInt8.max).map {
+        String(decoding: Hex.escaped([$0]), as: UTF8.self)
     }
 
     package static func quoted(_ text: some StringProtocol) -> String { quoted(Array(text.utf8)) }
@@ -25,7 +19,7 @@ package enum GoFormat {
     /// Go's `%q` for a list: `["a" "b"]`.
     package static func quoted(list: [String]) -> String { "[" + list.map { quoted($0) }.joined(separator: " ") + "]" }
 
-    private static func escaped(_ scalar: Unicode.Scalar) -> String {
+    private static func escaped(_ scalar: Unicode.Scalar) -> String? {
         switch scalar {
         case "\"": return "\\\""
         case "\\": return "\\\\"
@@ -36,10 +30,10 @@ package enum GoFormat {
         case "\r": return "\\r"
         case "\t": return "\\t"
         case "\u{b}": return "\\v"
-        case "\u{0}"..<" ", "\u{7f}": return "\\x" + hex(UInt64(scalar.value), width: 2)
+        case "\u{0}"..<" ", "\u{7f}": return escapedBytes[Int(scalar.value)]
         default: break
         }
-        if isPrintable(scalar) { return String(scalar) }
+        if isPrintable(scalar) { return nil }
         return scalar.value > 0xffff
             ? "\\U" + hex(UInt64(scalar.value), width: 8) : "\\u" + hex(UInt64(scalar.value), width: 4)
     }
@@ -55,7 +49,7 @@ package enum GoFormat {
     /// Go's `%x`, zero-padded to `width`.
     package static func hex(_ value: UInt64, width: Int = 0) -> String {
         let digits = String(value, radix: 16)
-        return String(repeating: "0", count: max(width - digits.count, 0)) + digits
+        return String(repeating: "0", count: max(width - digits.utf8.count, 0)) + digits
     }
 
     /// Formats like Go's `time.Duration`: `0s`, `1.5ms`, `2m3s`, `4h49m25.913009175s`.

@@ -22,6 +22,17 @@ package enum Hex {
         return String(decoding: text, as: UTF8.self)
     }
 
+    /// Returns `\x` and two digits for each byte.
+    package static func escaped(_ bytes: [UInt8]) -> [UInt8] {
+        var text: [UInt8] = Array(repeating: UInt8(ascii: "\\"), count: 4 * bytes.count)
+        for (position, byte) in bytes.enumerated() {
+            text[4 * position + 1] = UInt8(ascii: "x")
+            text[4 * position + 2] = digit(byte >> 4)
+            text[4 * position + 3] = digit(byte & 0xf)
+        }
+        return text
+    }
+
     /// Returns nil unless the text consists of pairs of digits.
     package static func decoded(_ text: some Sequence<UInt8>) -> [UInt8]? {
         var bytes: [UInt8] = []
@@ -35,7 +46,7 @@ package enum Hex {
 
     /// - Precondition: `value` is less than 16.
     @inlinable
-    static func digit(_ value: UInt8, uppercase: Bool = false) -> UInt8 {
+    package static func digit(_ value: UInt8, uppercase: Bool = false) -> UInt8 {
         value < 10 ? UInt8(ascii: "0") + value : UInt8(ascii: uppercase ? "A" : "a") + value - 10
     }
 }

@@ -109,7 +109,7 @@ extension V3.Printer {
     }
 
     private func displayBytes(_ bytes: [UInt8]) -> [UInt8] {
-        isHexadecimal ? Array(bytes.map { "\\x" + GoFormat.hex(UInt64($0), width: 2) }.joined().utf8) : bytes
+        isHexadecimal ? Hex.escaped(bytes) : bytes
     }
 
     private func addFields(_ result: Etcdserverpb_ResponseOp.OneOf_Response?, to lines: inout V3.Lines) {
