@@ -86,6 +86,8 @@ final class EchoResponder: HTTPResponder {
             ticks += 1
             exchange.respond(
                 .ok, .text, body: ByteBuffer(repeating: UInt8(ascii: "a") + UInt8(ticks % 26), count: 15_000))
+        case "/client":
+            exchange.respond(.ok, .text, body: ByteBuffer(bytes: request.remoteAddress))
         case "/nothing":
             exchange.respond(.noContent, nil)
         default:

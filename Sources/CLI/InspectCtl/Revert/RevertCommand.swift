@@ -77,7 +77,8 @@ final class RevertCommand {
             let options = try GlobalOptions(
                 FlagParser(flags: GlobalOptions.flags).parse(["--timeout", "0s"]), environment: [:])
             let client = ClusterClient(
-                endpoints: connection.v3.endpoints.map(\.url), http: connection.v3.http, options: options,
+                endpoints: connection.v3.endpoints.map(\.url), http: connection.v3.http.keepingConnection(),
+                options: options,
                 console: invocation.console, authorization: connection.authorization)
             var writer = V2RevertWriter(client, timeout: connection.queryTimeout) { command.pass.source.ttlNow }
             if !command.flags.bool("dry-run") { try await writer.requireAPI() }

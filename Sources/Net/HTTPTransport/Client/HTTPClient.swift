@@ -4,12 +4,13 @@ import NIOHTTP1
 import NIOPosix
 import TLS
 
-/// A small HTTP/1.1 client that opens one connection per request and follows no redirects.
+/// A small HTTP/1.1 client that follows no redirects. By default it opens one connection per request.
 package struct HTTPClient: Sendable {
     package let eventLoop: any EventLoop
     package let tls: TLSPolicy
     private(set) var serverName: String?
     let localAddress: SocketAddress?
+    private var kept: KeptConnection?
 
     /// - Parameters:
     ///   - eventLoop: Runs all connections. The caller remains responsible for shutting it down.
@@ -30,6 +31,14 @@ package struct HTTPClient: Sendable {
     package func with(serverName: String?) -> HTTPClient {
         var client = self
         client.serverName = serverName
+        client.kept = nil
+        return client
+    }
+
+    /// Returns a copy on which consecutive calls of `response` share a connection.
+    package func keepingConnection() -> HTTPClient {
+        var client: HTTPClient = self
+        client.kept = KeptConnection()
         return client
     }
 
@@ -40,7 +49,8 @@ package struct HTTPClient: Sendable {
     package func response(
         to request: HTTPClientRequest, maxBodyBytes: Int = 64 << 20
     ) async throws -> HTTPClientResponse {
-        try await withResponse(to: request) { head, body in
+        if let kept { return try await response(to: request, maxBodyBytes: maxBodyBytes, on: kept) }
+        return try await withResponse(to: request) { head, body in
             var collected: [UInt8] = []
             for try await chunk in body {
                 guard chunk.count <= maxBodyBytes - collected.count else {
@@ -61,11 +71,11 @@ package struct HTTPClient: Sendable {
         _ consume: (HTTPClientResponseHead, HTTPClientBody) async throws -> Result
     ) async throws -> Result {
         let start = NIODeadline.now()
-        let channel = try await connect(request, start: start)
+        let channel = try await connect(request, start: start) { try AsyncChannel(wrappingChannelSynchronously: $0) }
         return try await channel.executeThenClose { inbound, outbound in
             // A server may respond and close before it has read the whole request, which fails only the write. The read
             // side always reports the cause, so write errors are ignored.
-            try? await outbound.write(contentsOf: Self.parts(of: request))
+            try? await outbound.write(contentsOf: Self.parts(of: request, closes: true))
             var iterator = inbound.makeAsyncIterator()
             guard case .head(let head)? = try await iterator.next() else {
                 try Task.checkCancellation()
@@ -80,13 +90,21 @@ package struct HTTPClient: Sendable {
 
     private typealias AsyncChannel = NIOAsyncChannel<HTTPClientResponsePart, HTTPClientRequestPart>
 
-    private func connect(_ request: HTTPClientRequest, start: NIODeadline) async throws -> AsyncChannel {
+    static func deadlines(of request: HTTPClientRequest, from start: NIODeadline) -> ResponseDeadlines.Deadlines {
         let deadlines = request.deadlines
-        let responseDeadlines = ResponseDeadlines.Deadlines(
+        return ResponseDeadlines.Deadlines(
             head: deadlines.head.map { start + TimeAmount($0) },
             total: deadlines.total.map { start + TimeAmount($0) },
             handshake: request.url.isEncrypted ? start + TimeAmount(deadlines.connect) : nil,
             address: request.url.address.description)
+    }
+
+    /// - Parameter finish: Adds the handlers that receive the response.
+    func connect<Connection: Sendable>(
+        _ request: HTTPClientRequest, start: NIODeadline, finish: @escaping @Sendable (any Channel) throws -> Connection
+    ) async throws -> Connection {
+        let deadlines = request.deadlines
+        let responseDeadlines = Self.deadlines(of: request, from: start)
         let limits: [(Duration, HTTPClientError.Phase)] = [
             (deadlines.connect, .connect), deadlines.head.map { ($0, .head) }, deadlines.total.map { ($0, .total) },
         ].compactMap { $0 }
@@ -102,7 +120,7 @@ package struct HTTPClient: Sendable {
         let url = request.url
         let tls = tls
         let serverName = serverName ?? request.url.serverName
-        @Sendable func initialize(_ channel: any Channel) -> EventLoopFuture<AsyncChannel> {
+        @Sendable func initialize(_ channel: any Channel) -> EventLoopFuture<Connection> {
             channel.eventLoop.makeCompletedFuture {
                 if let target = url.tunnelTarget {
                     try channel.pipeline.syncOperations.addHandler(
@@ -111,7 +129,7 @@ package struct HTTPClient: Sendable {
                 if url.isEncrypted { try tls.addClientHandlers(to: channel.pipeline.syncOperations, host: serverName) }
                 try channel.pipeline.syncOperations.addHTTPClientHandlers()
                 try channel.pipeline.syncOperations.addHandler(ResponseDeadlines(responseDeadlines))
-                return try AsyncChannel(wrappingChannelSynchronously: channel)
+                return try finish(channel)
             }
         }
         do {
@@ -130,11 +148,11 @@ package struct HTTPClient: Sendable {
         }
     }
 
-    private static func parts(of request: HTTPClientRequest) -> [HTTPClientRequestPart] {
+    static func parts(of request: HTTPClientRequest, closes: Bool) -> [HTTPClientRequestPart] {
         var headers = HTTPHeaders([("Host", request.url.hostHeader)])
         for field in request.headers.fields { headers.add(name: field.name, value: field.value) }
         if let body = request.body { headers.replaceOrAdd(name: "Content-Length", value: String(body.count)) }
-        headers.replaceOrAdd(name: "Connection", value: "close")
+        if closes { headers.replaceOrAdd(name: "Connection", value: "close") }
         let target = request.url.target.isEmpty ? "/" : request.url.target
         let head = HTTPRequestHead(
             version: .http1_1, method: HTTPMethod(rawValue: request.method), uri: target, headers: headers)

@@ -1,4 +1,4 @@
-/// A request with its deadlines. Each connection carries one request; its body is in memory.
+/// A request with its deadlines. Its body is in memory.
 package struct HTTPClientRequest: Sendable {
     package var method: String
     package var url: HTTPURL

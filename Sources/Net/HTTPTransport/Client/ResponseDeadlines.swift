@@ -25,7 +25,7 @@ final class ResponseDeadlines: ChannelInboundHandler {
         case handshaking, awaitingHead, inBody, finished
     }
 
-    private let deadlines: Deadlines
+    private var deadlines: Deadlines
     private var state: State
     private var timers: [HTTPClientError.Phase: Scheduled<Void>] = [:]
 
@@ -41,7 +41,14 @@ final class ResponseDeadlines: ChannelInboundHandler {
         context.fireChannelActive()
     }
 
+    /// An event of the type `Deadlines` announces a further request on the connection.
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if let next = event as? Deadlines {
+            deadlines = next
+            state = .awaitingHead
+            schedule(.head, at: next.head, context: context)
+            return schedule(.total, at: next.total, context: context)
+        }
         if case .handshaking = state, case .handshakeCompleted = event as? TLSUserEvent {
             timers[.connect]?.cancel()
             state = .awaitingHead
