@@ -191,7 +191,7 @@ package struct KeyDifference: Equatable, Sendable {
     package var key: [UInt8] { last.key }
     package var after: KeyState? { last.after }
     /// The approximate size in memory.
-    package var bytes: Int { last.bytes + (before?.value.count ?? 0) }
+    package var bytes: Int { last.bytes + (before?.modified == last.before?.modified ? 0 : before?.value.count ?? 0) }
 
     /// Whether the changes cancel out, as when a key was created and deleted again.
     package var isUnchanged: Bool {

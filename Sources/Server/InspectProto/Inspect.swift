@@ -49,7 +49,7 @@ package enum Inspect {
         /// The length of a traffic sample.
         package var milliseconds: Int?
         package var format: Int?
-        /// Must be true in a request for changes. Otherwise a member of 1.3 does not send `PackedChanges`.
+        /// Asks for `PackedChanges`. Must be true in a request for changes.
         package var acceptsPacked: Bool?
         /// Whether changes that the caller may not see at the start are left out, instead of being an error.
         package var skipsHidden: Bool?
@@ -237,23 +237,31 @@ package enum Inspect {
 
     /// A page of differences, in key order.
     package struct Differences: Codable, Sendable {
-        /// Each key's last change, with the state before its first one.
-        private var differences: [Change]
+        /// Each key's last change, with the state before its first one. Members and plans of 1.3 have only this form.
+        private var differences: [Change]?
+        /// The same as `PackedChanges`.
+        private var packed: Data?
         private var next: Data?
         package var isFiltered: Bool
 
-        package init(_ page: DifferencePage, isFiltered: Bool) {
-            differences = page.differences.map { difference in
+        package init(_ page: DifferencePage, isFiltered: Bool, isPacked: Bool = true) {
+            let changes: [KeyChange] = page.differences.map { difference in
                 var change = difference.last
                 change.before = difference.before
-                return Change(change)
+                return change
             }
+            if isPacked { packed = Data(PackedChanges.encode(changes)) } else { differences = changes.map(Change.init) }
             next = page.next.map { Data($0) }
             self.isFiltered = isFiltered
         }
 
-        package func page(in space: KeySpace) -> DifferencePage {
-            let changes = differences.map { $0.change(in: space) }
+        /// Nil if it is malformed.
+        package func page(in space: KeySpace) -> DifferencePage? {
+            let changes: [KeyChange]? =
+                if let packed { PackedChanges.decode(Array(packed), in: space) } else {
+                    differences?.map { $0.change(in: space) }
+                }
+            guard let changes else { return nil }
             return DifferencePage(
                 differences: changes.map { KeyDifference(before: $0.before, last: $0) }, next: next.map { Array($0) })
         }
@@ -302,7 +310,12 @@ package enum Inspect {
     }
 
     /// Encoding fails only for floating-point numbers, which no message has.
-    package static func encode(_ message: some Encodable) -> Data { (try? JSONEncoder().encode(message)) ?? Data() }
+    package static func encode(_ message: some Encodable) -> Data {
+        let encoder: JSONEncoder = JSONEncoder()
+        // Base64 is full of slashes, and a string without escapes is decoded much faster.
+        encoder.outputFormatting = .withoutEscapingSlashes
+        return (try? encoder.encode(message)) ?? Data()
+    }
 
     package static func decode<Message: Decodable>(_ json: some Sequence<UInt8>) -> Message? {
         try? CheckedJSON.decode(Message.self, from: json)

@@ -221,9 +221,10 @@ package final class RecordedHistory {
         throws(HistoryError)
     {
         try visitSegments(changing: keys.space, after: start, upTo: end) { (segment, start, end) throws(StorageError) in
-            for number in try segment.changeNumbers(of: keys, where: isVisible, after: start, upTo: end) {
-                guard body(try segment.change(number)) else { return false }
-            }
+            let numbers = try segment.changeNumbers(of: keys, where: isVisible, after: start, upTo: end)
+            guard !numbers.isEmpty else { return true }
+            let changes = try segment.changes(numbers)
+            while let change = try changes.next() { guard body(change) else { return false } }
             return true
         }
     }
@@ -249,10 +250,9 @@ package final class RecordedHistory {
         try visitSegments(changing: keys.space, after: cursor.after, upTo: end) {
             (segment, start, end) throws(StorageError) in
             isLast = false
-            for number in try segment.changeNumbers(of: keys, where: isVisible, after: start, upTo: end).dropFirst(
-                next.skip)
-            {
-                let change = try segment.change(number)
+            let numbers = try segment.changeNumbers(of: keys, where: isVisible, after: start, upTo: end)
+            let reader = numbers.isEmpty ? nil : try segment.changes(numbers.dropFirst(next.skip), limit: limit)
+            while let change = try reader?.next() {
                 if change.index > next.after + 1 { next = ChangeCursor(after: change.index - 1) }
                 guard changes.isEmpty || changes.count < limit.items && bytes < limit.bytes else { return false }
                 if omittedBytes / pagesBetweenPauses > limit.bytes {
@@ -299,6 +299,8 @@ package final class RecordedHistory {
     ) throws(StorageError) -> DifferencePage {
         var earlier = page.differences[...]
         var later = changed[...]
+        let numbers = changed.flatMap { $0.first == $0.last ? [$0.last] : [$0.first, $0.last] }
+        let changes = try segment.changes(numbers, limit: PageLimit(items: numbers.count, bytes: limit.bytes))
         var merged = DifferencePage(next: page.next)
         var bytes = 0
         while let key = [earlier.first?.key, later.first?.key].compactMap({ $0 }).min(by: {
@@ -309,13 +311,10 @@ package final class RecordedHistory {
                 break
             }
             var difference = earlier.first?.key == key ? earlier.removeFirst() : nil
-            if let change = later.first, change.key == key {
+            if let change = later.first, change.key == key, let first = try changes.next() {
                 later.removeFirst()
-                let last = try segment.change(change.last)
-                if difference == nil {
-                    let first = change.first == change.last ? last : try segment.change(change.first)
-                    difference = KeyDifference(before: first.before, last: last)
-                }
+                let last = change.first == change.last ? first : try changes.next() ?? first
+                if difference == nil { difference = KeyDifference(before: first.before, last: last) }
                 difference?.last = last
             }
             guard let difference else { continue }
@@ -337,11 +336,11 @@ package final class RecordedHistory {
             for selection in keys ?? [] {
                 selected += try segment.changeNumbers(of: selection, after: start, upTo: end)
             }
-            let all = stride(from: try segment.lastChange(upTo: start), to: try segment.lastChange(upTo: end), by: 1)
-            let numbers =
-                keys == nil
-                ? AnyIterator(all.lazy.map { $0 + 1 }.makeIterator()) : AnyIterator(selected.sorted().makeIterator())
-            var next = try numbers.next().map(segment.change)
+            let first = try segment.lastChange(upTo: start)
+            let last = try segment.lastChange(upTo: end)
+            let reader =
+                try keys == nil ? segment.changes(after: first, upTo: last) : segment.changes(selected.sorted())
+            var next = try reader.next()
             var index = start
             while index < end {
                 for recorded in try segment.entries(after: index, upTo: end) {
@@ -349,7 +348,7 @@ package final class RecordedHistory {
                     var changes = EntryChanges()
                     while let change = next, change.index <= index {
                         changes.append(change)
-                        next = try numbers.next().map(segment.change)
+                        next = try reader.next()
                     }
                     guard body(recorded, changes) else { return false }
                 }

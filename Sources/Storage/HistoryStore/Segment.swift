@@ -27,8 +27,6 @@ package final class Segment {
     package let header: SegmentHeader
     let hasKeyIndex: Bool
     private let connection: Connection
-    /// Prepared on first use, because most segments that a query opens have none of its keys.
-    private var selectChange: Statement?
 
     /// Opens an untrusted file.
     ///
@@ -116,7 +114,7 @@ package final class Segment {
         return StateMark(position: position, term: Term(term), hash: hash)
     }
 
-    private static func corruption(_ connection: Connection, _ location: String, _ reason: String) -> StorageError {
+    static func corruption(_ connection: Connection, _ location: String, _ reason: String) -> StorageError {
         StorageError(extendedCode: ResultCode.corrupt, message: reason, file: connection.path, sql: location)
     }
 
@@ -337,11 +335,11 @@ package final class Segment {
             "SELECT last_change FROM log WHERE \"index\" > \(start) AND \"index\" <= \(end) ORDER BY \"index\""
         ) { lastChanges.append($0.integer(0)) }
         var number = try lastChange(upTo: start)
+        let changes = try changes(after: number, upTo: lastChanges.max() ?? 0)
         for last in lastChanges {
             var digest = Int(last &- number)
-            while number < last {
+            while number < last, var change = try changes.next() {
                 number += 1
-                var change = try change(number)
                 change.ordinal = 0
                 digest &+= change.hashValue
             }
@@ -350,50 +348,15 @@ package final class Segment {
         return digests
     }
 
-    private static let selectChangeSQL =
-        """
-        SELECT "index", api, key, action, changes.revision, created, modified, changes.version, expiry, previous_created,
-            previous_modified, previous_version, previous_expiry,
-            (SELECT value FROM stored_values AS stored WHERE stored.change = coalesce(changes.value_change, changes.change)),
-            coalesce(previous_value, (SELECT value FROM stored_values AS stored WHERE stored.change = changes.previous_change)),
-            time, client,
-            (SELECT last_change FROM log AS earlier WHERE earlier."index" = changes."index" - 1),
-            CASE WHEN api = 2 THEN substr(options, 1, 9) END
-        FROM changes JOIN log USING ("index") WHERE change = ?
-        """
-
-    func change(_ number: Int64) throws(StorageError) -> KeyChange {
-        let row = if let selectChange { selectChange } else { try connection.prepare(Segment.selectChangeSQL) }
-        selectChange = row
-        try row.bind(1, number)
-        defer { row.reset() }
-        guard try row.step(), let index = UInt64(exactly: row.integer(0)),
-            (0..<max(0, number)).contains(row.integer(17)),
-            let space = UInt8(exactly: row.integer(1)).flatMap(KeySpace.init(rawValue:)),
-            let action = UInt8(exactly: row.integer(3)).flatMap(ChangeAction.init(rawValue:)),
-            row.isNull(5) == row.isNull(13), row.isNull(9) == row.isNull(14)
-        else { throw Segment.corruption(connection, "table changes, row \(number)", "it is missing or invalid") }
-        let requester = Requester(row.bytes(16))
-        return KeyChange(
-            space: space, key: row.bytes(2), index: index, ordinal: Int(number - 1 - row.integer(17)),
-            revision: row.integer(4),
-            time: row.integer(15), user: requester.user, client: requester.address, action: action,
-            before: state(row, space, from: 9, value: 14), after: state(row, space, from: 5, value: 13))
+    func changes(_ numbers: some RandomAccessCollection<Int64>, limit: PageLimit = PageLimit(items: 10_000))
+        throws(StorageError) -> ChangeReader
+    {
+        try ChangeReader(numbers, from: connection, limit: limit)
     }
 
-    private func state(_ row: Statement, _ space: KeySpace, from first: Int32, value: Int32) -> KeyState? {
-        guard let created = row.optionalInteger(first) else { return nil }
-        var state = KeyState(value: row.bytes(value), created: created, modified: row.integer(first + 1))
-        switch space {
-        case .v3:
-            state.version = row.integer(first + 2)
-            state.lease = row.integer(first + 3)
-        case .v2:
-            state.isDirectory = row.integer(first + 2) != 0
-            state.expiration = row.optionalInteger(first + 3)
-        }
-        return state.expiration == nil
-            ? state : state.with(ttlClockOffset: CommandCodec.ttlClockOffset(inOptions: row.bytes(18)))
+    /// The changes after the one with the number `first`, up to `last`.
+    func changes(after first: Int64, upTo last: Int64) throws(StorageError) -> ChangeReader {
+        try changes((first..<max(first, last)).lazy.map { $0 + 1 })
     }
 }
 

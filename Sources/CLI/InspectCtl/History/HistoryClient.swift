@@ -264,9 +264,7 @@ final class HistoryClient: HistorySource {
                 after = page.after
                 skip = page.skip
                 reportProgress(at: after, after: start, upTo: end)
-                guard let changes = page.keyChanges(in: space) else {
-                    throw CommandError(v3: "\(member.endpoint.text) returned a malformed page; use another endpoint")
-                }
+                guard let changes = page.keyChanges(in: space) else { throw Self.malformedPage(from: member.endpoint) }
                 guard changes.filter(filter.includes).allSatisfy(body) else { return }
             }
         }
@@ -278,6 +276,7 @@ final class HistoryClient: HistorySource {
         try await require(after: start, upTo: end)
         var request = Inspect.Request(keys)
         request.limit = pageSize
+        request.acceptsPacked = true
         var page = DifferencePage()
         var after = start
         while after < end {
@@ -287,7 +286,7 @@ final class HistoryClient: HistorySource {
             guard let response: Inspect.Differences = try await call(.differences, request, at: member) else {
                 continue
             }
-            let later = response.page(in: space)
+            guard let later = response.page(in: space) else { throw Self.malformedPage(from: member.endpoint) }
             if let next = later.next, next.compareBytes(to: keys.range.start) <= 0 {
                 throw Self.noProgress(at: member.endpoint)
             }
@@ -296,6 +295,10 @@ final class HistoryClient: HistorySource {
             after = upTo
         }
         return page
+    }
+
+    private static func malformedPage(from endpoint: V3.Endpoint) -> CommandError {
+        CommandError(v3: "\(endpoint.text) returned a malformed page; use another endpoint")
     }
 
     static func noProgress(at endpoint: V3.Endpoint) -> CommandError {

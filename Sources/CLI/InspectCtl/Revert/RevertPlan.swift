@@ -125,9 +125,11 @@ final class RevertPlan {
         rewind(file)
         _ = Self.readLine(file)
         while case let line = Self.readLine(file), line != Self.end {
-            guard let page: Page = Inspect.decode(line) else { throw Self.invalid(path) }
+            guard let page: Page = Inspect.decode(line), let undone = page.undone.page(in: space) else {
+                throw Self.invalid(path)
+            }
             let later = Dictionary(page.later.map { $0.change(in: space) }.map { ($0.key, $0) }) { first, _ in first }
-            try await body(RevertPage(undone: page.undone.page(in: space).differences, later: later))
+            try await body(RevertPage(undone: undone.differences, later: later))
         }
     }
 

@@ -19,7 +19,7 @@ struct InspectQuery: Sendable {
     var archiver = ArchiverStatus()
 
     private static let maxItems = 10_000
-    private static let maxBytes = 2 << 20
+    private static let maxBytes = 4 << 20
     /// After this time a page ends at the next opportunity, so that other queries get their turn.
     private static let pageNanoseconds: Int64 = 1_000_000_000
 
@@ -89,7 +89,7 @@ struct InspectQuery: Sendable {
             guard let after = request.after, let end = request.upTo, after <= end else { return nil }
             guard try horizon.allows(after) else { return horizon.denial }
             let page = try files.differences(of: keys, where: filter, after: after, upTo: end, limit: limit)
-            return Inspect.Differences(page, isFiltered: filter != nil)
+            return Inspect.Differences(page, isFiltered: filter != nil, isPacked: request.acceptsPacked == true)
         case .usage:
             let prefix = keys.subtree ?? Array(request.key ?? Data())
             guard prefix.count <= Self.maxPrefixBytes else { return nil }
