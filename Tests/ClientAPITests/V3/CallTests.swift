@@ -184,6 +184,32 @@ struct CallTests {
         #expect(responses.map(\.canceled) == Array(repeating: true, count: 300))
     }
 
+    @Test func changeOfPermissionsChecksOnlyTheWatchesOfUsersWhoLoseSome() {
+        final class Call: GuardedCall {
+            var changes = 0
+            func permissionsChanged() { changes += 1 }
+            func recheckNext() -> Bool { false }
+        }
+        let ann = Array("ann".utf8)
+        let bob = Array("bob".utf8)
+        let root = Array("root".utf8)
+        let calls = [Call(), Call(), Call()]
+        for (call, subject) in zip(calls, [.v3User(ann), .v3User(bob), WatchGuard.Subject.other]) {
+            services.context.authorizer.watchGuard.add(call, of: subject)
+        }
+        func checks(after commands: V3AuthCommand...) -> [Bool] {
+            for call in calls { call.changes = 0 }
+            for command in commands { replica.changeV3Auth(command, client: []) { _ in } }
+            return calls.map { $0.changes > 0 }
+        }
+        _ = checks(after: .addRole(root))
+        for user in [root, ann, bob] { _ = checks(after: .addUser(user, password: nil), .grantRole(root, to: user)) }
+        #expect(checks(after: .enable) == [true, true, true])
+        #expect(checks(after: .addRole(ann), .grantRole(ann, to: ann)) == [false, false, true])
+        #expect(checks(after: .revokeRole(root, from: bob)) == [false, true, true])
+        #expect(checks(after: .deleteUser(ann)) == [true, false, true])
+    }
+
     @Test("A watch with a negative start revision is cancelled as compacted, and the stream stays open")
     func negativeStartRevisionIsCancelled() throws {
         let responseStream = CollectingResponseStream()

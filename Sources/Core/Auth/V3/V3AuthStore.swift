@@ -79,6 +79,13 @@ package struct V3AuthStore: Equatable, Sendable {
         return old.isRoot || !new.isRoot && new.read.ranges.allSatisfy(old.read.covers)
     }
 
+    /// Whether `name` was a user while authentication was on in `earlier`, and has kept its password and its readable
+    /// keys.
+    package func keepsReadAccess(of name: AuthName, since earlier: V3AuthStore) -> Bool {
+        guard earlier.isEnabled, let old = earlier.user(name), let new = user(name) else { return false }
+        return old.password == new.password && earlier.readsNoMore(name, than: self)
+    }
+
     private mutating func updatePermissions(_ user: V3User) {
         guard !user.roles.isEmpty else {
             effective[user.name] = nil

@@ -28,6 +28,8 @@ package final class V3Authorizer {
     /// Nil for simple tokens, which are random and replicated to all members through the log.
     private let jwt: JWTWorker?
     package let watchGuard: WatchGuard
+    /// The users and roles that the open watches were last checked against.
+    private var checkedStore: V3AuthStore
 
     package init(
         _ backend: any ReplicaBackend, hasher: PasswordHasher, jwt: JWTWorker?, policy: AccessPolicy = AccessPolicy()
@@ -38,7 +40,16 @@ package final class V3Authorizer {
         watchGuard = WatchGuard(backend)
         // A user with an empty password hash matches no password.
         passwords = CredentialCache(hasher) { [backend] user in backend.v3AuthStore.user(user)?.password }
-        backend.onAuthChange = { [weak watchGuard] in watchGuard?.recheckPermissions() }
+        checkedStore = backend.v3AuthStore
+        backend.onAuthChange = { [weak self] in self?.recheckWatches() }
+    }
+
+    private func recheckWatches() {
+        let old: V3AuthStore = exchange(&checkedStore, with: backend.v3AuthStore)
+        watchGuard.recheckPermissions { user in
+            guard checkedStore.isEnabled else { return !areKeysClosed }
+            return user.map { checkedStore.keepsReadAccess(of: $0, since: old) } ?? false
+        }
     }
 
     // MARK: Authorization

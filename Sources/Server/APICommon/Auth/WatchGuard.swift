@@ -1,3 +1,4 @@
+import Auth
 import ReplicaRuntime
 
 /// A v2 watch or a v3 watch stream.
@@ -10,21 +11,38 @@ package protocol GuardedCall: AnyObject {
 
 /// The open watches of one event loop, whose permissions are checked again when users or roles change.
 package final class WatchGuard {
+    /// The one whose permissions all watches of a call depend on.
+    package enum Subject: Hashable {
+        /// Nil for watches that were created while authentication was off.
+        case v3User(AuthName?)
+        /// A v2 user, or more than one user.
+        case other
+    }
+
     private let backend: any ReplicaBackend
-    private var calls: [ObjectIdentifier: any GuardedCall] = [:]
+    private var calls: [Subject: [ObjectIdentifier: any GuardedCall]] = [:]
     private var unchecked: [any GuardedCall] = []
 
     private static let watchesPerSlice = 100
 
     init(_ backend: any ReplicaBackend) { self.backend = backend }
 
-    package func add(_ call: any GuardedCall) { calls[ObjectIdentifier(call)] = call }
-    package func remove(_ call: any GuardedCall) { calls[ObjectIdentifier(call)] = nil }
+    package func add(_ call: any GuardedCall, of subject: Subject = .other) {
+        calls[subject, default: [:]][ObjectIdentifier(call)] = call
+    }
 
-    func recheckPermissions() {
+    package func remove(_ call: any GuardedCall, of subject: Subject = .other) {
+        calls[subject]?[ObjectIdentifier(call)] = nil
+        if calls[subject]?.isEmpty == true { calls[subject] = nil }
+    }
+
+    /// - Parameter keepsAccess: Whether a v3 user may still read all that it could before the change.
+    func recheckPermissions(keepsAccess: (AuthName?) -> Bool) {
         let isScheduled = !unchecked.isEmpty
-        if calls.isEmpty { return }
-        unchecked = Array(calls.values)
+        unchecked = calls.flatMap { subject, calls -> [any GuardedCall] in
+            // An unfinished check starts again, and may have been for any user.
+            if case .v3User(let user) = subject, !isScheduled, keepsAccess(user) { [] } else { Array(calls.values) }
+        }
         for call in unchecked { call.permissionsChanged() }
         if !isScheduled { runSlice() }
     }

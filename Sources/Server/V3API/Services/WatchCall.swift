@@ -39,6 +39,8 @@ final class WatchCall: RequestStream, GuardedCall {
     private var held: [Int64: (parts: [OutputPiece], events: Int)] = [:]
     /// The watches that are still to be checked after a change of permissions; nil until they are listed.
     private var unchecked: [Int64]? = []
+    /// Nil until the first watch is created.
+    private var subject: WatchGuard.Subject?
     private var nextID: Int64 = 0
     private var lastNumber: Int64 = 0
     /// The last watch whose creation was reported, and the rejections queued after later ones. Clients rely on create
@@ -76,10 +78,7 @@ final class WatchCall: RequestStream, GuardedCall {
     private func handleRequest(_ message: ByteBuffer, isRetry: Bool) {
         if hasEnded { return }
         do throws(V3Error) {
-            if stream == nil {
-                stream = context.kv.openWatches(self)
-                context.authorizer.watchGuard.add(self)
-            }
+            if stream == nil { stream = context.kv.openWatches(self) }
             guard try FieldCount(decoding: message).count <= Self.maxRequestFields else { throw .malformed }
             switch try Etcdserverpb_WatchRequest(decoding: message).requestUnion {
             case .createRequest(let request):
@@ -132,6 +131,7 @@ final class WatchCall: RequestStream, GuardedCall {
             return reject("mvcc: watcher range is empty")
         }
         guard let stream else { return true }
+        guardWatches()
         var id = request.watchID
         if id == 0 {
             while numbers[nextID] != nil { nextID += 1 }
@@ -192,7 +192,7 @@ final class WatchCall: RequestStream, GuardedCall {
         if hasEnded { return }
         hasEnded = true
         if let stream { context.kv.close(stream) }
-        context.authorizer.watchGuard.remove(self)
+        if let subject = subject.take() { context.authorizer.watchGuard.remove(self, of: subject) }
         stream = nil
         watches = [:]
         numbers = [:]
@@ -200,6 +200,16 @@ final class WatchCall: RequestStream, GuardedCall {
     }
 
     // MARK: Permissions
+
+    /// Has the stream checked whenever the permissions of its caller change.
+    private func guardWatches() {
+        let user: WatchGuard.Subject = .v3User(caller.identity?.user)
+        guard subject != user, subject != .other else { return }
+        if let subject { context.authorizer.watchGuard.remove(self, of: subject) }
+        let new: WatchGuard.Subject = subject == nil ? user : .other
+        context.authorizer.watchGuard.add(self, of: new)
+        subject = new
+    }
 
     func permissionsChanged() { unchecked = nil }
 
