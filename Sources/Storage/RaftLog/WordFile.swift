@@ -28,14 +28,14 @@ final class WordFile {
     }
 
     func write(_ words: [UInt64]) throws(StorageError) {
-        let bytes = words.map(\.littleEndian).withUnsafeBytes { [UInt8]($0) }
-        if let files = FileSystem.simulated {
-            let code = files.overwrite(path, bytes)
-            if code != 0 { throw FileOperations.makeError("cannot write \(path)", code) }
-            return
+        let code: Int32 = withUnsafeTemporaryAllocation(of: UInt64.self, capacity: words.count) { stored in
+            for (position, word) in words.enumerated() { stored[position] = word.littleEndian }
+            let bytes: UnsafeRawBufferPointer = UnsafeRawBufferPointer(
+                start: stored.baseAddress, count: 8 * words.count)
+            if let files = FileSystem.simulated { return files.overwrite(path, Array(bytes)) }
+            let count = open() ? pwrite(descriptor, bytes.baseAddress, bytes.count, 0) : -1
+            return count == bytes.count ? 0 : count < 0 ? errno : ENOSPC
         }
-        let count = open() ? pwrite(descriptor, bytes, bytes.count, 0) : -1
-        let code = count < 0 ? errno : ENOSPC
-        guard count == bytes.count else { throw FileOperations.makeError("cannot write \(path)", code) }
+        if code != 0 { throw FileOperations.makeError("cannot write \(path)", code) }
     }
 }

@@ -5,7 +5,7 @@ package enum FileIdentity {
     /// The inode number of `path`; `code` is 0, or an `errno` if there is no number.
     package static func inode(of path: String) -> (number: UInt64, code: Int32) {
         var number: CUnsignedLongLong = 0
-        let code = etclite_inode(path, &number)
+        let code = path.withCString { etclite_inode($0, &number) }
         return (UInt64(number), code)
     }
 

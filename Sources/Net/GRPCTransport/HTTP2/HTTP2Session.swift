@@ -131,7 +131,8 @@ final class HTTP2Session {
 
     /// Appends the frames that may be sent now to an empty buffer, until that has about `maxBytes`.
     func takeOutput(into buffer: consuming ByteBuffer, maxBytes: Int) -> ByteBuffer {
-        output = buffer
+        // A second reference would make the first write copy the buffer.
+        swap(&output, &buffer)
         maxOutputBytes = maxBytes
         while !hasFailed, output.readableBytes < maxBytes {
             var frame: UnsafePointer<UInt8>?
@@ -140,7 +141,8 @@ final class HTTP2Session {
             if count > 0 { output.writeBytes(UnsafeRawBufferPointer(start: frame, count: count)) }
             guard count == 0, output.readableBytes < maxBytes else { continue }
             if nextRound.isEmpty { break }
-            for stream in exchange(&nextRound, with: []) where queues[stream] != nil { submitDataFrame(on: stream) }
+            for stream in nextRound where queues[stream] != nil { submitDataFrame(on: stream) }
+            nextRound.removeAll(keepingCapacity: nextRound.count <= 64)
         }
         return exchange(&output, with: ByteBuffer())
     }
@@ -439,12 +441,14 @@ extension HTTP2Session {
                 defer { offset += string.utf8.count }
                 return text.baseAddress.map { $0 + offset }
             }
-            let pairs = fields.map { name, value in
-                nghttp2_nv(
-                    name: copy(name), value: copy(value), namelen: name.utf8.count, valuelen: value.utf8.count, flags: 0
-                )
+            return withUnsafeTemporaryAllocation(of: nghttp2_nv.self, capacity: fields.count) { pairs in
+                for (position, (name, value)) in fields.enumerated() {
+                    pairs[position] = nghttp2_nv(
+                        name: copy(name), value: copy(value), namelen: name.utf8.count, valuelen: value.utf8.count,
+                        flags: 0)
+                }
+                return body(pairs.baseAddress)
             }
-            return body(pairs)
         }
     }
 }

@@ -14,26 +14,42 @@ final class SendQueue {
         case headers(HTTPFieldList)
     }
 
+    private struct Chunk {
+        /// The unsent bytes of a gRPC message's prefix, which precede `bytes`. A buffer for them would cost more.
+        var prefix: (length: Int, unsentBytes: Int) = (0, 0)
+        var bytes: ByteBuffer
+        var allocated: Int
+        let hold: OutputPiece.Hold?
+    }
+
     /// Nil while more bytes may follow.
     var ending: Ending?
     private(set) var unsentBytes = 0
     /// Each buffer counts in full until its last byte is sent.
     private(set) var allocatedBytes = 0
-    private var buffers = Deque<(bytes: ByteBuffer, allocated: Int, hold: OutputPiece.Hold?)>()
+    private var buffers = Deque<Chunk>()
 
     static let maxChunkBytes = 4 << 10
 
-    func append(_ piece: OutputPiece) {
-        let count = piece.bytes.readableBytes
+    /// - Parameter messageBytes: The length of the gRPC message that the piece begins, whose prefix is then added.
+    func append(_ piece: OutputPiece, beginningMessageOf messageBytes: Int? = nil) {
+        let prefixBytes: Int = messageBytes == nil ? 0 : ByteBuffer.messagePrefixBytes
+        let count = prefixBytes + piece.bytes.readableBytes
         if count == 0 { return }
         unsentBytes += count
-        if piece.hold != nil { return buffers.append((piece.bytes, 0, piece.hold)) }
         let last = buffers.count - 1
-        guard last >= 0, buffers[last].hold == nil, buffers[last].bytes.writerIndex + count <= Self.maxChunkBytes else {
-            buffers.append((piece.bytes, piece.bytes.allocatedBytes, nil))
-            allocatedBytes += piece.bytes.allocatedBytes
+        guard piece.hold == nil, last >= 0, buffers[last].hold == nil,
+            buffers[last].bytes.writerIndex + count <= Self.maxChunkBytes
+        else {
+            let allocated: Int = piece.hold == nil ? piece.bytes.allocatedBytes : 0
+            buffers.append(
+                Chunk(
+                    prefix: (messageBytes ?? 0, prefixBytes), bytes: piece.bytes, allocated: allocated, hold: piece.hold
+                ))
+            allocatedBytes += allocated
             return
         }
+        if let messageBytes { buffers[last].bytes.writeMessagePrefix(messageBytes) }
         buffers[last].bytes.writeImmutableBuffer(piece.bytes)
         let allocated = buffers[last].bytes.allocatedBytes
         allocatedBytes += allocated - buffers[last].allocated
@@ -46,10 +62,19 @@ final class SendQueue {
         unsentBytes -= count
         var rest = count
         while rest > 0 {
+            var prefix = buffers[0].prefix
+            // The flag of compression is the zero byte above the four of the length.
+            while prefix.unsentBytes > 0, rest > 0 {
+                prefix.unsentBytes -= 1
+                rest -= output.writeInteger(UInt8(truncatingIfNeeded: prefix.length >> (8 * prefix.unsentBytes)))
+            }
+            buffers[0].prefix = prefix
             let length = min(rest, buffers[0].bytes.readableBytes)
             if let chunk = buffers[0].bytes.readSlice(length: length) { output.writeImmutableBuffer(chunk) }
             rest -= length
-            if buffers[0].bytes.readableBytes == 0 { allocatedBytes -= buffers.removeFirst().allocated }
+            if prefix.unsentBytes == 0, buffers[0].bytes.readableBytes == 0 {
+                allocatedBytes -= buffers.removeFirst().allocated
+            }
         }
     }
 

@@ -125,13 +125,7 @@ package final class GRPCCall: HTTP2StreamHandler {
         }
         let length = rest.reduce(message.readableBytes) { $0 + $1.bytes.readableBytes }
         server.sentBytes &+= UInt64(length)
-        let isSmall = Self.prefixBytes + message.readableBytes <= SendQueue.maxChunkBytes
-        var first = ByteBufferAllocator().buffer(capacity: Self.prefixBytes + (isSmall ? message.readableBytes : 0))
-        first.writeMessagePrefix(length)
-        if isSmall { first.writeImmutableBuffer(message) }
-        guard stream.send(OutputPiece(first), followedBy: isSmall ? rest : [OutputPiece(message)] + rest) else {
-            return evict()
-        }
+        guard stream.send(OutputPiece(message), followedBy: rest, messageBytes: length) else { return evict() }
         if stream.unsentBytes > GRPCLimits.writeHighWatermark { output = .messages(isFull: true) }
     }
 

@@ -110,7 +110,10 @@ package final class GRPCServer {
         unflushed.append(connection)
         guard unflushed.count == 1 else { return }
         loop.assumeIsolated().execute {
-            for connection in exchange(&self.unflushed, with: []) { connection.flush() }
+            var connections: [HTTP2Connection] = exchange(&self.unflushed, with: [])
+            for connection in connections { connection.flush() }
+            connections.removeAll(keepingCapacity: true)
+            if self.unflushed.isEmpty { self.unflushed = connections }
         }
     }
 

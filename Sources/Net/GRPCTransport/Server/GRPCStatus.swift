@@ -21,6 +21,7 @@ package struct GRPCStatus: Error, Sendable {
     private let message: String
 
     private static let maxMessageBytes = 8 << 10
+    private static let okTrailers: HTTPFieldList = [("grpc-status", "0")]
 
     package init(code: Int, message: String) {
         self.code = code
@@ -30,7 +31,7 @@ package struct GRPCStatus: Error, Sendable {
     package init(_ code: Code, _ message: String) { self.init(code: code.rawValue, message: message) }
 
     var trailers: HTTPFieldList {
-        guard !message.isEmpty else { return [("grpc-status", String(code))] }
+        guard !message.isEmpty else { return code == 0 ? Self.okTrailers : [("grpc-status", String(code))] }
         let encoded = GoText.percentEncoded(message.utf8.prefix(Self.maxMessageBytes)) { byte in
             (0x20...0x7e).contains(byte) && byte != UInt8(ascii: "%")
         }

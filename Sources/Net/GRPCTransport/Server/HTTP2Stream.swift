@@ -61,11 +61,12 @@ final class HTTP2Stream {
 
     /// Queues a part of the response, and charges it.
     ///
+    /// - Parameter messageBytes: See `SendQueue.append`.
     /// - Returns: False if the memory budget does not tolerate it. The caller must then end the stream.
-    func send(_ first: OutputPiece, followedBy rest: some Sequence<OutputPiece>) -> Bool {
+    func send(_ first: OutputPiece, followedBy rest: some Sequence<OutputPiece>, messageBytes: Int? = nil) -> Bool {
         guard isOpen else { return true }
         let wasIdle = queue.unsentBytes == 0
-        queue.append(first)
+        queue.append(first, beginningMessageOf: messageBytes)
         for piece in rest { queue.append(piece) }
         // An acknowledgement takes the place of its request, and is never withheld.
         let isPaid = wasIdle && queue.unsentBytes <= GRPCLimits.smallRequestBytes

@@ -99,7 +99,8 @@ final class LoopMailbox: Sendable {
         var bytes: Int = 0
         var weight: Int = 0
         while weight < Self.maxWeightPerTick, let batch = queue.take() {
-            messages += batch.messages
+            // Usually the only batch, and a whole array, which is then not copied.
+            if messages.isEmpty { messages = Array(batch.messages) } else { messages += batch.messages }
             bytes += batch.bytes
             for message in batch.messages { weight += message.weight }
         }

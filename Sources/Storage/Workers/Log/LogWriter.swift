@@ -283,14 +283,14 @@ package final class LogWriter: @unchecked Sendable {
     private static let transactionBytes = 8 << 20
 
     private func writeGroup() throws(StorageError) -> Bool {
-        let requests = group
-        guard let ticket = requests.last?.ticket else { return true }
+        guard let ticket = group.last?.ticket else { return true }
         updateStoreCommitIndex()
-        let entries = LogWriter.entries(of: requests)
-        let changes = requests.map {
+        let entries = LogWriter.entries(of: group)
+        let changes = group.map {
             LogChange(hardState: $0.hardState, truncateFrom: $0.truncateFrom, entries: $0.entries)
         }
         var messages: [LoopMessage] = []
+        messages.reserveCapacity(2)
         // An empty request only waits for the earlier ones.
         if changes.contains(where: { $0.hardState != nil || $0.truncateFrom != nil || !$0.entries.isEmpty }) {
             let start = host.monotonic
@@ -305,9 +305,9 @@ package final class LogWriter: @unchecked Sendable {
             if isCompacting { pace.recordAppend(bytes: entries.bytes, allowance: min(64 << 20, store.budget.walBytes)) }
             messages.append(.commitDuration(nanoseconds: UInt64(lastWrite - start), isLog: true))
         }
-        messages.append(.persisted(ticket, requests: requests.count, bytes: entries.bytes))
+        messages.append(.persisted(ticket, requests: group.count, bytes: entries.bytes))
         host.post(messages)
-        group = []
+        group.removeAll(keepingCapacity: group.count <= 64)
         return true
     }
 
