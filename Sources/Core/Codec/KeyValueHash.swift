@@ -9,7 +9,9 @@ package struct KeyValueHash: Sendable {
 
     package var value: UInt32 { sum.value }
 
-    package mutating func add(_ state: KeyValue) {
+    package mutating func add(_ state: KeyValue) { state.withBorrowed { add($0) } }
+
+    package mutating func add(_ state: BorrowedKeyValue) {
         for number in [state.created, state.modified, state.version, state.lease, Int64(state.key.count)] {
             sum.update(UInt64(bitPattern: number))
         }

@@ -47,10 +47,15 @@ package final class ReadCursor {
     package func restart() -> ReadPage {
         revisions = nil
         pin = nil
+        rewind()
+        return ReadPage(pieces: [.restart])
+    }
+
+    /// Forgets the position, which is undefined after a step has thrown. The next step is the first one again.
+    package func rewind() {
         range = nil
         comparison = nil
         branches = []
-        return ReadPage(pieces: [.restart])
     }
 
     /// - Precondition: The read has begun, and has not ended.

@@ -36,6 +36,8 @@ typedef struct vfs_file {
     int page_bytes;
     int is_main_database;
     int is_read_only;
+    /* Whether the descriptor has O_NOATIME. */
+    int keeps_access_time;
     /* Main database only: see `vfs.h`. */
     int is_sealed;
     /* For the only writer: the write and checkpoint locks are kept once acquired. `kept_locks` has one bit for each. */
@@ -68,6 +70,17 @@ void etclite_vfs_init(vfs_shim *shim, const char *name, sqlite3_vfs *lower);
 /* The `vfs_file` of a connection's database or WAL; NULL if another VFS opened it. */
 vfs_file *etclite_vfs_file(sqlite3 *db, int operation);
 extern sqlite3_vfs *etclite_system_vfs;
+
+/* vfs.c: reads any file, and verifies its pages if it has checksums. */
+int etclite_verified_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset);
+
+/* After an I/O error SQLite would end the transaction, and releasing its lock can wait. This code only ends the query. */
+enum { ETCLITE_WOULD_WAIT = SQLITE_INTERRUPT };
+
+/* cached_read.c: see `etclite_vfs_read_only_cached`. Install it once, before any file is opened. */
+void etclite_cached_read_install(sqlite3_vfs *system);
+int etclite_may_wait(void);
+int etclite_cached_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset);
 
 /* overlay.c: registers "etclite-overlay". Call it once, when `etclite_system_vfs` is set. */
 int etclite_overlay_register(void);

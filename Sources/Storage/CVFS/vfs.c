@@ -34,11 +34,13 @@ static int file_close(sqlite3_file *base) {
     etclite_wal_free(FILE_OF(base));
     return REAL(base)->pMethods->xClose(REAL(base));
 }
-static int file_read(sqlite3_file *base, void *buffer, int amount, sqlite3_int64 offset) {
-    vfs_file *file = FILE_OF(base);
-    report_progress(-1);
+int etclite_verified_read(vfs_file *file, void *buffer, int amount, sqlite3_int64 offset) {
     if (file->is_wal) return etclite_wal_checksum_read(file, buffer, amount, offset);
     return file->is_main_database ? etclite_page_read(file, buffer, amount, offset) : file->real->pMethods->xRead(file->real, buffer, amount, offset);
+}
+static int file_read(sqlite3_file *base, void *buffer, int amount, sqlite3_int64 offset) {
+    report_progress(-1);
+    return (etclite_may_wait() ? etclite_verified_read : etclite_cached_read)(FILE_OF(base), buffer, amount, offset);
 }
 static int file_sync(sqlite3_file *base, int flags) {
     int result = etclite_wal_flush(FILE_OF(base));
@@ -103,6 +105,8 @@ static int file_control(sqlite3_file *base, int operation, void *argument) {
 static int file_sector(sqlite3_file *base) { return REAL(base)->pMethods->xSectorSize(REAL(base)); }
 static int file_characteristics(sqlite3_file *base) { return REAL(base)->pMethods->xDeviceCharacteristics(REAL(base)); }
 static int file_shm_map(sqlite3_file *base, int region, int size, int extend, void volatile **memory) {
+    /* The writer holds the same mutex while it extends the file. */
+    if (!etclite_may_wait()) return ETCLITE_WOULD_WAIT;
     return REAL(base)->pMethods->xShmMap(REAL(base), region, size, extend, memory);
 }
 static int file_shm_lock(sqlite3_file *base, int offset, int count, int flags) { return etclite_wal_lock(FILE_OF(base), offset, count, flags); }
@@ -211,6 +215,7 @@ static void register_once(void) {
         registration_result = SQLITE_ERROR;
         return;
     }
+    etclite_cached_read_install(sqlite3_vfs_find("unix"));
     etclite_vfs_init(&vfs, "etclite", etclite_system_vfs);
     registration_result = sqlite3_vfs_register(&vfs.base, 0);
     if (registration_result == SQLITE_OK) registration_result = etclite_overlay_register();

@@ -46,6 +46,10 @@ package enum ConnectionProfile: Sendable {
     /// The cache of `stateWriter` for a large deletion, which fits in no cache and changes its pages in order.
     package static let streamingCachePragma = "PRAGMA cache_size=-4000; " + spillPragma(pages: 1000)
 
+    /// The cache of a `pooledReader` that lists ranges. Each value is on a leaf of its own, and those would push the
+    /// interior pages out of the usual cache.
+    package static var scanCachePragma: String { "PRAGMA cache_size=-\(CacheScale.scale(4000))" }
+
     /// SQLite also reads the number as a boolean, of which it keeps one byte: alone, a multiple of 256 turns spilling
     /// off.
     private static func spillPragma(pages: Int) -> String { "PRAGMA cache_spill=\(pages); PRAGMA cache_spill=ON" }

@@ -508,24 +508,19 @@ package final class StateMachine {
         guard since <= tree.index else { return .nothing }
         guard since >= eventWindow.oldest else { return .cleared(oldest: eventWindow.oldest) }
         var found: Event?
-        func visit(_ event: Event) -> Bool {
-            guard event.matchesSearch(path: path, recursive: recursive) else { return true }
-            found = event
-            return false
-        }
         let table = tree.table
         let firstBufferedIndex = table.frozen?.events.first?.index ?? table.active.events.first?.index ?? tree.index + 1
         if since < firstBufferedIndex {
             var remaining = maxEvents
-            try reader.events(from: since) { event in
-                guard event.index < firstBufferedIndex, remaining > 0 else { return false }
+            found = try reader.firstEvent(of: path, recursive: recursive, from: since) { index in
+                guard index < firstBufferedIndex, remaining > 0 else { return false }
                 remaining -= 1
-                return visit(event)
+                return true
             }
             if found == nil, remaining == 0 { return nil }
         }
         for events in [table.frozen?.events ?? [], table.active.events] where found == nil {
-            for event in events where event.index >= since { if !visit(event) { break } }
+            found = events.first { $0.index >= since && $0.matchesSearch(path: path, recursive: recursive) }
         }
         return found.map { .event($0) } ?? .nothing
     }

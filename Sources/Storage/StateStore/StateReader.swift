@@ -20,6 +20,7 @@ package final class StateReader {
     private let selectNextDue: Statement
     private let selectNthDue: Statement
     private let selectEventsFrom: Statement
+    private let selectEventsWithoutValues: Statement
     private let begin: Statement
     private let end: Statement
     private var isInTransaction = false
@@ -45,13 +46,8 @@ package final class StateReader {
         selectNextDue = try connection.prepare("SELECT min(expiration) FROM nodes WHERE expiration >= ?")
         selectNthDue = try connection.prepare(
             "SELECT expiration FROM nodes WHERE expiration >= ? ORDER BY expiration LIMIT 1 OFFSET ?")
-        selectEventsFrom = try connection.prepare(
-            """
-            SELECT "index", action, path, dir, \(ValueLog.expression("value")), created, expiration,
-                   previous_dir, \(ValueLog.expression("previous_value")), previous_created,
-                   previous_modified, previous_expiration, time, refresh
-            FROM events WHERE "index" >= ? ORDER BY "index"
-            """)
+        selectEventsFrom = try connection.prepare(Self.eventQuery(value: ValueLog.expression))
+        selectEventsWithoutValues = try connection.prepare(Self.eventQuery { _ in "''" })
         mvcc = try MVCCReader(connection)
         begin = try connection.prepare("BEGIN")
         end = try connection.prepare("COMMIT")
@@ -69,6 +65,10 @@ package final class StateReader {
     }
 
     package func close() { connection.close() }
+
+    package func enlargeCacheForScans() throws(StorageError) {
+        try connection.execute(ConnectionProfile.scanCachePragma)
+    }
 
     /// Call after the writer has committed: the next read would invalidate the cached pages anyway.
     package func releaseCacheMemory() { connection.releaseCacheMemory() }
@@ -197,21 +197,55 @@ package final class StateReader {
         return try selectNthDue.firstInteger()
     }
 
+    /// The columns that `event(_:)` decodes.
+    private static func eventQuery(value: (_ column: String) -> String) -> String {
+        """
+        SELECT "index", action, path, dir, \(value("value")), created, expiration, previous_dir, \(value("previous_value")),
+               previous_created, previous_modified, previous_expiration, time, refresh
+        FROM events WHERE "index" >= ? ORDER BY "index"
+        """
+    }
+
     /// Visits stored events from `index` on, in order, until `body` returns false.
-    package func events(from index: UInt64, _ body: (Event) -> Bool) throws(StorageError) {
-        try selectEventsFrom.bind(1, Int64(clamping: index))
-        defer { selectEventsFrom.reset() }
-        while try selectEventsFrom.step() {
+    ///
+    /// - Parameter withValues: If false, all values are empty.
+    package func events(from index: UInt64, withValues: Bool = true, _ body: (Event) -> Bool) throws(StorageError) {
+        let rows: Statement = withValues ? selectEventsFrom : selectEventsWithoutValues
+        try rows.bind(1, Int64(clamping: index))
+        defer { rows.reset() }
+        while try rows.step() {
             // `event` would decode missing values as empty.
-            if selectEventsFrom.isNull(4) || !selectEventsFrom.isNull(7) && selectEventsFrom.isNull(8) {
+            if rows.isNull(4) || !rows.isNull(7) && rows.isNull(8) {
                 throw ValueLog.missingValueError(connection.path)
             }
-            guard let event = StateReader.event(selectEventsFrom) else {
+            guard let event = StateReader.event(rows) else {
                 throw .corrupted(
                     file: connection.path, location: "table events",
-                    reason: "unknown action in event \(selectEventsFrom.integer(0))")
+                    reason: "unknown action in event \(rows.integer(0))")
             }
             if !body(event) { return }
+        }
+    }
+
+    /// The first stored event from `index` on that a watch finds. No other event's values are read.
+    ///
+    /// - Parameter shouldExamine: Gets the index of each event, and ends the search by returning false.
+    package func firstEvent(
+        of path: TreePath, recursive: Bool, from index: UInt64, while shouldExamine: (UInt64) -> Bool
+    ) throws(StorageError) -> Event? {
+        try withSnapshot { () throws(StorageError) in
+            var found: Event?
+            try events(from: index, withValues: false) { event in
+                guard shouldExamine(event.index) else { return false }
+                if event.matchesSearch(path: path, recursive: recursive) { found = event }
+                return found == nil
+            }
+            guard let match = found?.index else { return nil }
+            try events(from: match) { event in
+                found = event
+                return false
+            }
+            return found
         }
     }
 

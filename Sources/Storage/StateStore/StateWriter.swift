@@ -32,6 +32,8 @@ package final class StateWriter {
     package internal(set) var budget = SpaceBudget.unlimited
     /// Stored by each flush. Nil leaves the stored one to become outdated.
     package var quotaRecord: QuotaRecord?
+    /// Is told when a checkpoint begins and ends, so that idle readers can get out of its way.
+    package var onCheckpoint: (_ isRunning: Bool) -> Void = { _ in }
     /// The frame at which a reader blocked the last checkpoint.
     private var blockedAtFrame: Int?
     /// The earlier states of the main file that transfers are reading.
@@ -142,7 +144,9 @@ package final class StateWriter {
     package func checkpoint(
         _ mode: Connection.CheckpointMode, timeoutMilliseconds: Int32 = 0
     ) throws(StorageError) -> Connection.Checkpoint {
-        try CheckpointMarker(of: connection.path)
+        onCheckpoint(true)
+        defer { onCheckpoint(false) }
+        return try CheckpointMarker(of: connection.path)
             .checkpoint(connection, mode, applied: state.applied.index, timeoutMilliseconds: timeoutMilliseconds)
     }
 

@@ -189,6 +189,11 @@ struct SickMemberTests {
                 #expect(try client.call("kv/range", ["key": V3JSONClient.base64("/stored/\(number)")])?["kvs"] != nil)
                 #expect(try client.range("/").states.count == 20 && renews(1, through: client))
             }
+            // So many in a row are read on the connection loop.
+            for number in 0..<200 {
+                let key = V3JSONClient.base64("/stored/\(number % 20)")
+                #expect(try client.call("kv/range", ["key": key])?["kvs"] != nil)
+            }
         }
         #expect(try eventually(within: 30) { try status("/health", of: server.port) == 200 })
         #expect(try client.put("/after", "1") != nil)

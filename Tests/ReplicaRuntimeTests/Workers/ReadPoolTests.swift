@@ -166,6 +166,77 @@ final class ReadPoolTests {
         #expect(held == nil && pool.count == 0)
     }
 
+    /// Tries as a busy loop does, until the pool has parked a reader.
+    private func borrowReader(_ body: (RevisionReader) -> Void) async throws {
+        var isBorrowed = false
+        try await eventually(seconds: 60) {
+            for _ in 0..<20 where !isBorrowed {
+                pool.parked.borrow { reader in
+                    isBorrowed = true
+                    body(reader)
+                }
+                if !isBorrowed { pool.submit(jobs(1)) }
+                usleep(500)
+            }
+            return isBorrowed
+        }
+    }
+
+    @Test func parkedReaderIsTakenBackWhenTheLoopsAreIdle() async throws {
+        try await borrowReader { #expect($0.isReading) }
+        try await eventually(seconds: 60) {
+            try await Task.sleep(for: .milliseconds(50))
+            var isParked = false
+            pool.parked.borrow { _ in isParked = true }
+            return !isParked
+        }
+    }
+
+    @Test func noReaderStaysParkedDuringACheckpoint() async throws {
+        store.onCheckpoint = { [parked = pool.parked] in parked.setRecalled($0) }
+        try await borrowReader { _ in }
+        _ = WorkerThread.startDetached(name: "loop") { [pool, isReleased] in
+            while !isReleased.value {
+                pool.parked.borrow { _ in }
+                usleep(200)
+            }
+        }
+        try await borrowReader { _ in pool.parked.setRecalled(true) }
+        try await eventually(seconds: 60) {
+            var isParked = false
+            pool.parked.borrow { _ in isParked = true }
+            return !isParked
+        }
+        #expect(!pool.parked.isWanted)
+        #expect(try store.checkpoint(.truncate, timeoutMilliseconds: 60_000).isComplete)
+        try await borrowReader { #expect($0.isReading) }
+    }
+
+    @Test func resultIsNotHeldBackByALaterJobThatBlocks() async throws {
+        let replies = try LoopQueue<ReplyBatch>(to: MultiThreadedEventLoopGroup.singleton.next())
+        threadsAllowed.change { $0 = 0 }
+        let answered = ReadPool.Job { _ in .page(number: 7, .denied, to: replies) }
+        try await submitAndAwaitStart(jobs(1))
+        pool.submit([answered] + blockedJobs(1))
+        try await eventually(seconds: 60) { [started] in started.value == 2 }
+        #expect(pool.relieveBlockedThreads())
+        #expect(replies.take()?.replies.count == 1)
+    }
+
+    @Test func suspensionWaitsForABorrowedReader() async throws {
+        let isSuspended = Shared(false)
+        try await borrowReader { reader in
+            _ = WorkerThread.startDetached(name: "suspend") { [pool] in
+                pool.suspend()
+                isSuspended.change { $0 = true }
+            }
+            usleep(50_000)
+            #expect(!isSuspended.value && reader.isReading)
+        }
+        try await eventually(seconds: 60) { isSuspended.value }
+        pool.parked.borrow { _ in Issue.record("a closed reader was lent") }
+    }
+
     @Test func onlyAFewShortSingleKeysAreReadWithoutTurns() {
         func get(_ range: KeyRange) -> Operation { .range(RangeRequest(range)) }
         let key = KeyRange([1])

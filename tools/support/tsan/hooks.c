@@ -52,16 +52,25 @@ void __wrap_swift_release_n(void *object, uint32_t count) {
 #define SWIFT __attribute__((swiftcall))
 #define SELF __attribute__((swift_context))
 #define LOCK "$s15Synchronization12_MutexHandleV9_lockSlowyys6UInt32VF"
+#define TRY_LOCK "$s15Synchronization12_MutexHandleV12_tryLockSlowSbyF"
 #define UNLOCK "$s15Synchronization12_MutexHandleV11_unlockSlowyyF"
 
 SWIFT void real_lock(uint32_t thread, SELF void *handle) __asm__("__real_" LOCK);
+SWIFT bool real_try_lock(SELF void *handle) __asm__("__real_" TRY_LOCK);
 SWIFT void real_unlock(SELF void *handle) __asm__("__real_" UNLOCK);
 SWIFT void wrap_lock(uint32_t thread, SELF void *handle) __asm__("__wrap_" LOCK);
+SWIFT bool wrap_try_lock(SELF void *handle) __asm__("__wrap_" TRY_LOCK);
 SWIFT void wrap_unlock(SELF void *handle) __asm__("__wrap_" UNLOCK);
 
 SWIFT void wrap_lock(uint32_t thread, SELF void *handle) {
     real_lock(thread, handle);
     __tsan_acquire(handle);
+}
+
+SWIFT bool wrap_try_lock(SELF void *handle) {
+    bool is_locked = real_try_lock(handle);
+    if (is_locked) __tsan_acquire(handle);
+    return is_locked;
 }
 
 SWIFT void wrap_unlock(SELF void *handle) {

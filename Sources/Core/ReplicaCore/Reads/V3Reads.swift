@@ -186,7 +186,7 @@ package final class V3Reads {
                 // Nil if the cursor starts again.
                 guard let compacted = cursor.revisions?.compacted else { return nil }
                 var sum = sum ?? KeyValueHash(revision: cursor.oldestRevision)
-                for case .range(let keys, _) in page.pieces { for state in keys.keyValues { sum.add(state) } }
+                for case .range(let keys, _) in page.pieces { keys.keyValues.forEachBorrowed { sum.add($0) } }
                 next = sum
                 return page.isLast
                     ? MVCCHash(hash: sum.value, compacted: compacted, revision: cursor.oldestRevision) : nil

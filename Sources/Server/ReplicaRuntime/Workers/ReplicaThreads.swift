@@ -64,6 +64,7 @@ final class ReplicaThreads: Sendable {
             path: directory.stateDatabase, pins: flushWorker.revisionPins, mailbox: environment.mailbox,
             fail: environment.fail)
         readPools = ReadPools(pools) { [host] in host.wake(.apply) }
+        opened.stateWriter.onCheckpoint = { [parked = readPools.points.parked] in parked.setRecalled($0) }
         let detached = CatchUpReads(readPools, v2Scans: scanWorker) { [host] in host.wake(.apply) }
         applyWorker = ApplyWorker(
             opened.stateMachine, opened.stateReader, flushWorker: flushWorker, detached: detached, settings, host: host)

@@ -179,12 +179,11 @@ final class V2ScanWorker: @unchecked Sendable {
             // The history was trimmed meanwhile, past events that were not scanned yet.
             guard scan.since >= oldest else { return postResult(scan, .cleared(oldest: oldest), state.keysIndex) }
             var visited = 0
-            var found: Event?
-            try reader.events(from: scan.since) { event in
+            let found = try reader.firstEvent(of: scan.path, recursive: scan.isRecursive, from: scan.since) { index in
+                guard visited < Self.maxEventsPerTransaction else { return false }
                 visited += 1
-                scan.since = event.index + 1
-                if event.matchesSearch(path: scan.path, recursive: scan.isRecursive) { found = event }
-                return found == nil && visited < Self.maxEventsPerTransaction
+                scan.since = index + 1
+                return true
             }
             try reader.endRead()
             if let found { return postResult(scan, .event(found), state.keysIndex) }

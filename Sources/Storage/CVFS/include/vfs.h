@@ -48,6 +48,12 @@ struct etclite_progress {
 /* The calling thread's observer. While `report` is set, it is called for each read, write and sync of the thread. */
 struct etclite_progress *etclite_thread_progress(void);
 
+/* --- Reading without waiting (cached_read.c). --- */
+
+/* From now on the calling thread may make `max_reads` reads, and only of what the kernel has cached. Any other read, and one that
+ * fails, ends its query with SQLITE_INTERRUPT. A negative number lifts the limit. No transaction may begin or end meanwhile. */
+void etclite_vfs_read_only_cached(int max_reads);
+
 /* --- Observing the main file (vfs.c). --- */
 
 struct etclite_stored_file;

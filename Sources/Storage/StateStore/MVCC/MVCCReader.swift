@@ -12,6 +12,7 @@ final class MVCCReader {
     private let selectValue: Statement
     private let selectPointers: Statement
     private let selectChange: Statement
+    private let selectChangeWithoutValue: Statement
     private let selectLastUpTo: Statement
     private let selectChangesFrom: Statement
     private let selectCounters: Statement
@@ -23,16 +24,16 @@ final class MVCCReader {
         selectNewest = try connection.prepare(
             "SELECT change, revision, created, version, lease, sum, value FROM newest WHERE key = ?")
         selectState = try connection.prepare(
-            """
-            SELECT NULL, \(Self.stateColumns), \(Self.valueColumn) FROM newest LEFT JOIN revisions AS long
-            ON long.change = CASE WHEN sum IS NOT NULL AND newest.revision <= ?2 THEN newest.change END WHERE newest.key = ?1
-            """)
+            "SELECT NULL, \(Self.stateColumns), \(Self.valueColumn) FROM \(Self.newestWithValues) WHERE newest.key = ?1"
+        )
         selectKeysAfter = try connection.prepare("SELECT key FROM newest WHERE key > ? ORDER BY key LIMIT ?")
         selectDeletion = try connection.prepare("SELECT change FROM deleted WHERE key = ?")
         selectValue = try connection.prepare("SELECT value FROM revisions WHERE change = ?")
         selectPointers = try connection.prepare("SELECT previous, jump, version FROM revisions WHERE change = ?")
         selectChange = try connection.prepare(
             "SELECT revision, created, version, lease, value FROM revisions WHERE change = ?")
+        selectChangeWithoutValue = try connection.prepare(
+            "SELECT revision, created, version, lease, NULL FROM revisions WHERE change = ?")
         selectLastUpTo = try connection.prepare(
             "SELECT change, revision FROM revisions WHERE change <= ? ORDER BY change DESC LIMIT 1")
         selectCounters = try connection.prepare("SELECT revision, compacted, change FROM state")
@@ -51,12 +52,17 @@ final class MVCCReader {
     private static let stateColumns = "newest.change, newest.revision, newest.created, newest.version, newest.lease"
     /// Needs the row of `revisions` as `long`. A join opens its cursor once, and a subquery for each row.
     private static let valueColumn = "CASE WHEN sum IS NULL THEN newest.value ELSE long.value END"
+    /// Joins that row unless the state is later than the revision `?3`.
+    private static let newestWithValues: String = """
+        newest LEFT JOIN revisions AS long
+        ON long.change = CASE WHEN sum IS NOT NULL AND newest.revision <= ?3 THEN newest.change END
+        """
 
     /// As `newest`, without the value's sum, but with the value if the state is not later than `revision`.
     func newest(_ key: KeyBytes, withValueUpTo revision: Int64) throws(StorageError) -> CachedKey? {
         let row = selectState
         try row.bind(1, blob: key.bytes)
-        try row.bind(2, revision)
+        try row.bind(3, revision)
         defer { row.reset() }
         guard try row.step() else { return nil }
         let change = row.integer(1)
@@ -130,29 +136,48 @@ final class MVCCReader {
             ? (selectPointers.integer(0), selectPointers.integer(1), selectPointers.integer(2)) : nil
     }
 
-    /// Follows a key's change chain from `newest` back to the last change at or before `bound`; 0 if there is none.
+    /// Follows a key's change chain from `newest` back to the last change at or before `bound`, and passes its state to
+    /// `body`. Returns nil if the key did not exist then.
     ///
     /// - Precondition: No row that is visible at `bound` has been swept.
-    func change(from newest: Int64, upTo bound: Int64) throws(StorageError) -> Int64 {
-        var change = newest
+    func withState<Value>(
+        of key: UnsafeRawBufferPointer, from newest: Int64, upTo bound: Int64, withValue: Bool,
+        _ body: (BorrowedKeyValue) throws(StorageError) -> Value
+    ) throws(StorageError) -> Value? {
+        var change: Int64 = newest
+        var mustBeStored: Bool = false
         while change > bound {
             guard let pointers = try pointers(of: change) else { throw missing(change) }
             change = pointers.jump > bound ? pointers.jump : pointers.previous
             // Only a creation may lack its predecessor, a compacted deletion.
-            if change <= bound, pointers.version != 1 { try require(change) }
+            mustBeStored = pointers.version != 1
         }
-        return change
+        guard change > 0 else { return nil }
+        let result: Value? = try withState(after: change, key: key, withValue: withValue, body)
+        if result == nil, mustBeStored { try require(change) }
+        return result
     }
 
     /// The key's state after a change; nil for a deletion or a change that is not stored.
     func state(after change: Int64, key: [UInt8], withValue: Bool) throws(StorageError) -> KeyValue? {
-        try selectChange.bind(1, change)
-        defer { selectChange.reset() }
-        guard try selectChange.step(), selectChange.integer(2) != 0 else { return nil }
-        return KeyValue(
-            key: key, value: withValue ? selectChange.bytes(4) : [], created: selectChange.integer(1),
-            modified: selectChange.integer(0),
-            version: selectChange.integer(2), lease: selectChange.integer(3))
+        try key.withUnsafeBufferPointer { (key) throws(StorageError) in
+            try withState(
+                after: change, key: UnsafeRawBufferPointer(key), withValue: withValue, KeyValue.init(copying:))
+        }
+    }
+
+    private func withState<Value>(
+        after change: Int64, key: UnsafeRawBufferPointer, withValue: Bool,
+        _ body: (BorrowedKeyValue) throws(StorageError) -> Value
+    ) throws(StorageError) -> Value? {
+        let row: Statement = withValue ? selectChange : selectChangeWithoutValue
+        try row.bind(1, change)
+        defer { row.reset() }
+        guard try row.step(), row.integer(2) != 0 else { return nil }
+        return try body(
+            BorrowedKeyValue(
+                key: key, value: row.borrowedBytes(4), created: row.integer(1), modified: row.integer(0),
+                version: row.integer(2), lease: row.integer(3)))
     }
 
     /// The state that an update or a deletion after the compaction revision replaced. Compaction keeps it, so its
@@ -246,7 +271,8 @@ final class MVCCReader {
     struct RowCursor {
         fileprivate let rows: Statement
         fileprivate let file: String
-        fileprivate let withValues: Bool
+        /// Later states come without their values.
+        fileprivate let lastValueRevision: Int64?
 
         /// Valid until the next call of `next` or `stop`.
         struct Row {
@@ -265,10 +291,13 @@ final class MVCCReader {
             guard try rows.step() else { return nil }
             let change = rows.integer(1)
             let version = rows.integer(4)
-            if withValues, version != 0, rows.isNull(6) { throw MVCCReader.missing(change, in: file) }
+            let modified = rows.integer(2)
+            let value = rows.borrowedBytes(6)
+            if let lastValueRevision, modified <= lastValueRevision, version != 0, value.isEmpty, rows.isNull(6) {
+                throw MVCCReader.missing(change, in: file)
+            }
             let state = BorrowedKeyValue(
-                key: rows.borrowedBytes(0), value: rows.borrowedBytes(6), created: rows.integer(3),
-                modified: rows.integer(2),
+                key: rows.borrowedBytes(0), value: value, created: rows.integer(3), modified: modified,
                 version: version, lease: rows.integer(5))
             return Row(state: state, change: change)
         }
@@ -302,28 +331,33 @@ final class MVCCReader {
     private struct CursorKind: Hashable {
         let end: UInt8
         let withValues: Bool
+        let isFiltered: Bool
         let withDeleted: Bool
         let isDescending: Bool
     }
 
     private var cursorStatements: [CursorKind: Statement] = [:]
 
-    /// - Parameter withDeleted: Whether to include keys whose deletion is not compacted yet.
-    func makeCursor(_ range: KeyRange, withValues: Bool, withDeleted: Bool, isDescending: Bool = false)
-        throws(StorageError)
-        -> RowCursor
-    {
+    /// - Parameters:
+    ///   - revision: The long values of later states are not read.
+    ///   - createdAfter: Leaves out the live keys that were created by this revision.
+    ///   - withDeleted: Whether to include keys whose deletion is not compacted yet.
+    func makeCursor(
+        _ range: KeyRange, withValues: Bool, upTo revision: Int64 = .max, createdAfter: Int64? = nil, withDeleted: Bool,
+        isDescending: Bool = false
+    ) throws(StorageError) -> RowCursor {
         let end = range.upperBound
         let kind = CursorKind(
-            end: end == nil ? 0 : 1, withValues: withValues, withDeleted: withDeleted, isDescending: isDescending)
+            end: end == nil ? 0 : 1, withValues: withValues, isFiltered: createdAfter != nil, withDeleted: withDeleted,
+            isDescending: isDescending)
         let statement: Statement
         if let cached = cursorStatements[kind] {
             statement = cached
         } else {
-            let join = "LEFT JOIN revisions AS long ON long.change = CASE WHEN sum IS NOT NULL THEN newest.change END"
-            let source = withValues ? "\(Self.valueColumn) FROM newest \(join)" : "NULL FROM newest"
+            let source = withValues ? "\(Self.valueColumn) FROM \(Self.newestWithValues)" : "NULL FROM newest"
             let newest =
                 "SELECT newest.key, \(Self.stateColumns), \(source) WHERE \(Self.condition(range, on: "newest.key").sql)"
+                + (kind.isFiltered ? " AND newest.created > ?4" : "")
             let deleted =
                 " UNION ALL SELECT key, change, 0, 0, 0, 0, NULL FROM deleted WHERE \(Self.condition(range).sql)"
             statement = try connection.prepare(
@@ -332,7 +366,9 @@ final class MVCCReader {
         }
         try statement.bind(1, blob: range.start)
         if let end { try statement.bind(2, blob: end) }
-        return RowCursor(rows: statement, file: connection.path, withValues: withValues)
+        if withValues { try statement.bind(3, revision) }
+        if let createdAfter { try statement.bind(4, createdAfter) }
+        return RowCursor(rows: statement, file: connection.path, lastValueRevision: withValues ? revision : nil)
     }
 
     static func condition(_ range: KeyRange, on key: String = "key") -> (sql: String, end: [UInt8]?) {
@@ -340,11 +376,21 @@ final class MVCCReader {
     }
 
     private var countStatements: [Bool: Statement] = [:]
+    private var olderCountStatements: [Bool: Statement] = [:]
     private var offsetStatements: [Bool: Statement] = [:]
 
     /// The number of live keys in a range.
     func count(_ range: KeyRange) throws(StorageError) -> Int64 {
         let row = try statement(&countStatements, range) { "SELECT count(*) FROM newest WHERE \($0)" }
+        return try row.firstInteger() ?? 0
+    }
+
+    /// The number of live keys in a range that were created by a revision.
+    func count(_ range: KeyRange, createdUpTo revision: Int64) throws(StorageError) -> Int64 {
+        let row = try statement(&olderCountStatements, range) {
+            "SELECT count(*) FROM newest WHERE \($0) AND created <= ?3"
+        }
+        try row.bind(3, revision)
         return try row.firstInteger() ?? 0
     }
 

@@ -7,16 +7,24 @@ final class SharedChanges: Sendable {
     private let unsorted = Mutex<[SortedChanges.Element]>([])
     private let sorted = Mutex(SortedChanges())
 
+    private static let fewChanges: Int = 128
+
     /// - Precondition: The numbers ascend, and are above all earlier ones.
     func append(_ changes: some Sequence<SortedChanges.Element>) { unsorted.withLock { $0 += changes } }
 
     /// All changes so far.
-    func sort() -> SortedChanges {
-        sorted.withLock { sorted in
-            var added: [SortedChanges.Element] = []
-            unsorted.withLock { swap(&$0, &added) }
-            for element in added { sorted.insert(element) }
-            return sorted
-        }
+    func sort() -> SortedChanges { sorted.withLock { sort(&$0) } }
+
+    /// Nil if more than a few changes are unsorted, or another thread, perhaps of low priority, is sorting.
+    func sortWithoutWaiting() -> SortedChanges? {
+        guard unsorted.withLock({ $0.count <= Self.fewChanges }) else { return nil }
+        return sorted.withLockIfAvailable { sort(&$0) }
+    }
+
+    private func sort(_ sorted: inout SortedChanges) -> SortedChanges {
+        var added: [SortedChanges.Element] = []
+        unsorted.withLock { swap(&$0, &added) }
+        for element in added { sorted.insert(element) }
+        return sorted
     }
 }

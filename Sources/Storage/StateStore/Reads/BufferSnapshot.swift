@@ -37,7 +37,19 @@ struct BufferSnapshot: Sendable {
     let pageCounts: PageCountCache
 
     init(_ parts: Unsorted) {
-        buffers = [parts.active.sort(), parts.frozen?.sort() ?? SortedChanges()]
+        self.init(parts, sorted: [parts.active.sort(), parts.frozen?.sort() ?? SortedChanges()])
+    }
+
+    /// See `SharedChanges.sortWithoutWaiting`.
+    init?(withoutWaiting parts: Unsorted) {
+        let frozen: SortedChanges? =
+            if let frozen = parts.frozen { frozen.sortWithoutWaiting() } else { SortedChanges() }
+        guard let frozen, let active = parts.active.sortWithoutWaiting() else { return nil }
+        self.init(parts, sorted: [active, frozen])
+    }
+
+    private init(_ parts: Unsorted, sorted: [SortedChanges]) {
+        buffers = sorted
         tombstones = parts.tombstones
         storedRevision = parts.storedRevision
         latestRevision = parts.latestRevision
@@ -104,6 +116,8 @@ package final class PublishedBuffers: Sendable {
     func publish(_ new: consuming BufferSnapshot.Unsorted) { latest.withLock { swap(&$0, &new) } }
 
     func snapshot() -> BufferSnapshot { BufferSnapshot(latest.withLock { $0 }) }
+
+    func snapshotWithoutWaiting() -> BufferSnapshot? { BufferSnapshot(withoutWaiting: latest.withLock { $0 }) }
 }
 
 /// Caches the number of keys that remain after each page of a paginated range.

@@ -40,27 +40,39 @@ final class MergedView: MVCCView {
 
     func state(of key: KeyBytes, at point: ReadPoint, withValue: Bool) throws(StorageError) -> KeyValue? {
         if let buffered = buffers.lookUp(key, at: point) { return buffered.state?.with(value: withValue) }
-        let found = try rows.newest(key, withValueUpTo: withValue ? point.revision : 0)
-        let row = found ?? CachedKey(state: nil, change: MVCCChange.unknown)
-        return try state(
-            of: key, row, at: point, buffers.tombstones(after: stored.current, at: point), withValue: withValue)
-    }
-
-    /// The state of a key without a visible buffered change, given its latest `row`.
-    private func state(
-        of key: KeyBytes, _ row: CachedKey, at point: ReadPoint, _ unflushed: [RangeTombstone], withValue: Bool
-    )
-        throws(StorageError) -> KeyValue?
-    {
-        if let state = row.state, state.modified <= point.revision {
+        let row = try rows.newest(key, withValueUpTo: withValue ? point.revision : 0)
+        if let row, let state = row.state, state.modified <= point.revision {
+            let unflushed = buffers.tombstones(after: stored.current, at: point)
             return unflushed.hide(state, writtenBy: row.change) ? nil : state.with(value: withValue)
         }
         guard stored.current > point.revision else { return nil }
-        let newest = row.change == MVCCChange.unknown ? try rows.deletion(of: key) ?? 0 : row.change
-        guard newest != 0 else { return nil }
-        let change = try rows.change(
-            from: newest, upTo: try rows.lastChange(upTo: point.revision, among: stored.change))
-        return try rows.state(after: change, key: key.bytes, withValue: withValue)
+        let newest: Int64? = if let row { row.change } else { try rows.deletion(of: key) }
+        guard let newest else { return nil }
+        return try key.bytes.withUnsafeBufferPointer { (key) throws(StorageError) in
+            try withOldState(
+                of: UnsafeRawBufferPointer(key), from: newest, at: point, withValue: withValue, KeyValue.init(copying:))
+        }
+    }
+
+    /// Passes the state of a key whose `newest` stored change is too new, or a deletion, to `body`. Returns nil if the
+    /// key did not exist.
+    private func withOldState<Value>(
+        of key: UnsafeRawBufferPointer, from newest: Int64, at point: ReadPoint, withValue: Bool,
+        _ body: (BorrowedKeyValue) throws(StorageError) -> Value
+    ) throws(StorageError) -> Value? {
+        try rows.withState(of: key, from: newest, upTo: lastChange(at: point), withValue: withValue, body)
+    }
+
+    private func withOldState<Value>(
+        of row: MVCCReader.RowCursor.Row, at point: ReadPoint, withValue: Bool,
+        _ body: (BorrowedKeyValue) throws(StorageError) -> Value
+    ) throws(StorageError) -> Value? {
+        if row.state.version == 0, try row.change <= lastChange(at: point) { return nil }
+        return try withOldState(of: row.state.key, from: row.change, at: point, withValue: withValue, body)
+    }
+
+    private func lastChange(at point: ReadPoint) throws(StorageError) -> Int64 {
+        try rows.lastChange(upTo: point.revision, among: stored.change)
     }
 
     // MARK: Ranges
@@ -97,45 +109,48 @@ final class MergedView: MVCCView {
         func orderOfChange(to row: UnsafeRawBufferPointer) -> Int {
             buffered?.bytes.withUnsafeBytes { isDescending ? row.compareBytes(to: $0) : $0.compareBytes(to: row) } ?? 1
         }
-        /// Returns false if the scan must end.
-        func visit(_ key: KeyBytes, _ row: CachedKey?) throws(StorageError) -> Bool {
-            var (change, found): (SortedChanges.Element?, KeyValue?)
-            if key == buffered {
-                for index in changed.indices.reversed() where changed[index].key == key {
-                    change = changed[index].next(at: point) ?? change
-                }
-                buffered = firstChanged()
+        /// Passes `key`, which is `buffered`. Returns whether `body` wants more, or nil if no change is visible.
+        func visitChange(of key: KeyBytes) throws(StorageError) -> Bool? {
+            var change: SortedChanges.Element?
+            for index in changed.indices.reversed() where changed[index].key == key {
+                change = changed[index].next(at: point) ?? change
             }
-            if let change {
-                found = buffers.state(after: change, at: point)?.with(value: withValues)
-            } else if let row {
-                found = try state(of: key, row, at: point, unflushed, withValue: withValues)
-            }
-            let wantsMore = try found?.withBorrowed(body) ?? true
+            buffered = firstChanged()
+            guard let change else { return nil }
+            return try buffers.state(after: change, at: point)?.with(value: withValues).withBorrowed(body) ?? true
+        }
+        /// Passes a changed key without a row. Returns false if the scan must end.
+        func visit(_ key: KeyBytes) throws(StorageError) -> Bool {
+            let wantsMore = try visitChange(of: key) ?? true
             return key.bytes.withUnsafeBytes { goesOn(after: $0, wantsMore) }
+        }
+        /// Returns whether `body` wants more.
+        func visit(_ row: MVCCReader.RowCursor.Row) throws(StorageError) -> Bool {
+            let state = row.state
+            guard state.version != 0, state.modified <= point.revision else {
+                return try withOldState(of: row, at: point, withValue: withValues, body) ?? true
+            }
+            if !unflushed.isEmpty, unflushed.hide(KeyValue(copying: state), writtenBy: row.change) { return true }
+            return try body(state)
         }
         // The rows of deleted ranges are not scanned.
         let parts = unflushed.remainder(of: range)
         for part in isDescending ? parts.reversed() : parts {
             let cursor = try rows.makeCursor(
-                part, withValues: withValues, withDeleted: stored.current > point.revision, isDescending: isDescending)
+                part, withValues: withValues, upTo: point.revision, withDeleted: stored.current > point.revision,
+                isDescending: isDescending)
             defer { cursor.stop() }
             while let row = try cursor.next() {
-                let state = row.state
-                while orderOfChange(to: state.key) < 0, let key = buffered {
-                    guard try visit(key, nil) else { return rest }
+                while orderOfChange(to: row.state.key) < 0, let key = buffered {
+                    guard try visit(key) else { return rest }
                 }
-                // Most rows are the state themselves, and need no copy.
-                if state.version != 0, state.modified <= point.revision, unflushed.isEmpty,
-                    orderOfChange(to: state.key) > 0
-                {
-                    guard goesOn(after: state.key, try body(state)) else { return rest }
-                } else {
-                    guard try visit(KeyBytes(Array(state.key)), row.known) else { return rest }
-                }
+                var wantsMore: Bool?
+                if orderOfChange(to: row.state.key) == 0, let key = buffered { wantsMore = try visitChange(of: key) }
+                if wantsMore == nil { wantsMore = try visit(row) }
+                guard goesOn(after: row.state.key, wantsMore == true) else { return rest }
             }
         }
-        while let key = buffered, try visit(key, nil) {}
+        while let key = buffered, try visit(key) {}
         return rest
     }
 
@@ -155,8 +170,29 @@ final class MergedView: MVCCView {
         guard stored.current > point.revision else {
             return (keys + buffers.addedKeys(in: bucket, after: stored.current, at: point), rest)
         }
-        let counted = try countByMerging(bucket, at: point)
+        let counted = try countStored(bucket, at: point)
         return (counted.count, counted.rest + rest)
+    }
+
+    /// Counts at a revision that the file has passed. A live key has existed ever since its creation, so only those that
+    /// were created later, and the deleted ones, need their old states.
+    private func countStored(_ range: KeyRange, at point: ReadPoint) throws(StorageError) -> (
+        count: Int64, rest: [KeyRange]
+    ) {
+        let cursor = try rows.makeCursor(range, withValues: false, createdAfter: point.revision, withDeleted: true)
+        defer { cursor.stop() }
+        var count: Int64 = 0
+        var counted: KeyRange = range
+        var rest: [KeyRange] = []
+        while let row = try cursor.next() {
+            count += try withOldState(of: row, at: point, withValue: false) { _ in 1 } ?? 0
+            guard shouldYield else { continue }
+            let next: KeyRange = range.rest(after: Array(row.state.key), isDescending: false)
+            counted.end = .before(next.start)
+            if !next.isEmpty { rest = [next] }
+            break
+        }
+        return (count + (try rows.count(counted, createdUpTo: point.revision)), rest)
     }
 
     private func countByMerging(_ range: KeyRange, at point: ReadPoint) throws(StorageError) -> (

@@ -7,7 +7,7 @@ import V2Store
 /// Reads the MVCC tables on a connection of its own, in short transactions, because a checkpoint waits only briefly for
 /// readers.
 ///
-/// Confined to one thread.
+/// One thread uses it at a time.
 package final class RevisionReader {
     private struct Transaction {
         let stored: MVCCCounters
@@ -39,7 +39,7 @@ package final class RevisionReader {
         self.isRetained = isRetained
     }
 
-    /// Ends the open transaction. Call it before the thread waits for anything.
+    /// Ends the open transaction. Call it before the thread waits for long.
     package func endRead() throws(StorageError) {
         transaction = nil
         buffers = nil
@@ -71,20 +71,32 @@ package final class RevisionReader {
 
     // MARK: Keys
 
+    package typealias Step = (page: Result<ReadPage, MVCCError>, counts: BucketCounts)
+
     /// Runs one step of a cursor in one transaction.
     ///
     /// - Precondition: The cursor has begun at a revision that the state machine has published.
-    package func step(_ cursor: ReadCursor) throws(StorageError) -> (
-        page: Result<ReadPage, MVCCError>, counts: BucketCounts
-    ) {
+    package func step(_ cursor: ReadCursor) throws(StorageError) -> Step {
         let revision = cursor.revisions?.current ?? 0
-        let oldest = cursor.oldestRevision
         let buffers =
             buffers.flatMap { $0.latestRevision >= revision && !isTransactionOld ? $0 : nil } ?? published.snapshot()
-        // A snapshot may have replaced a state that had diverged, and had more revisions.
-        guard buffers.latestRevision >= revision else { return (.success(cursor.restart()), BucketCounts()) }
-        let stored = try begin(reaching: buffers.storedRevision)
+        return try step(cursor, buffers, stored: begin(with: buffers))
+    }
+
+    private func begin(with buffers: BufferSnapshot) throws(StorageError) -> MVCCCounters {
+        let stored: MVCCCounters = try begin(reaching: buffers.storedRevision)
         self.buffers = buffers
+        return stored
+    }
+
+    private func step(_ cursor: ReadCursor, _ buffers: BufferSnapshot, stored: MVCCCounters) throws(StorageError)
+        -> Step
+    {
+        let oldest = cursor.oldestRevision
+        // A snapshot may have replaced a state that had diverged, and had more revisions.
+        guard buffers.latestRevision >= cursor.revisions?.current ?? 0 else {
+            return (.success(cursor.restart()), BucketCounts())
+        }
         // Asked after the transaction has begun, so that a deletion that it sees has been announced.
         guard stored.compacted <= oldest || isRetained(oldest) else {
             return (.success(cursor.restart()), BucketCounts())
@@ -92,6 +104,40 @@ package final class RevisionReader {
         let deadline = now() + Self.maxTransactionNanoseconds
         let view = MergedView(buffers, rows, stored: stored, clock: now, deadline: deadline)
         return (try cursor.step(view), view.counts)
+    }
+
+    // MARK: Keys, without waiting
+
+    /// Whether a transaction is open, and fit for further steps.
+    package var isReading: Bool { transaction != nil }
+
+    /// Does all that `stepWithoutWaiting` may not: it leaves a young transaction open, and the write buffers sorted.
+    package func beginRead() throws(StorageError) { _ = try begin(with: published.snapshot()) }
+
+    /// Runs the first step of a cursor, if that needs no wait for the disk or for another thread, and reads at most
+    /// `maxPages` from the kernel's cache.
+    ///
+    /// - Returns: Nil if the cursor is left to `step`, on a thread that may wait.
+    package func stepWithoutWaiting(_ cursor: ReadCursor, maxPages: Int32) -> Step? {
+        guard let stored = transaction?.stored, var buffers else { return nil }
+        if buffers.latestRevision < cursor.revisions?.current ?? 0 {
+            // After a flush the transaction may be too old, and freeing the flushed buffer takes long.
+            guard let latest = published.snapshotWithoutWaiting(), latest.storedRevision == buffers.storedRevision
+            else {
+                return nil
+            }
+            buffers = latest
+            self.buffers = latest
+        }
+        let result: Step? = CachedReads.attempt(maxPages: maxPages) { () throws(StorageError) in
+            try step(cursor, buffers, stored: stored)
+        }
+        if result == nil {
+            // The cursor would skip the key that it has missed, and an error may have ended SQLite's transaction.
+            cursor.rewind()
+            transaction = nil
+        }
+        return result
     }
 
     // MARK: Leases

@@ -453,7 +453,9 @@ package final class FlushWorker: @unchecked Sendable {
         do {
             try settings.fileLock.track(path) { () throws(StorageError) in try SnapshotInstall.swap(in: directory) }
             let history = store.history
+            let onCheckpoint: (Bool) -> Void = store.onCheckpoint
             store = try StateWriter(path, maxV2Events: settings.maxV2Events)
+            store.onCheckpoint = onCheckpoint
             store.history = history
             try store.assessQuota(capBytes: settings.capBytes)
             try store.measureSize()

@@ -73,6 +73,9 @@ final class ReadPool: Sendable {
     /// Not a `Mutex`; see docs/architecture/threads.md.
     private let state = NIOLockedValueBox(State())
     private let threadEnded = Condition()
+    /// Shared, so that a thread which waits for the disk does not hold back the results of its earlier jobs.
+    private let results: NIOLockedValueBox<ReadResults> = NIOLockedValueBox(ReadResults())
+    let parked: ParkedReaders = ParkedReaders()
 
     /// Longer than a read from the kernel's cache, and shorter than one from a disk.
     private static let slowNanoseconds: Int64 = 80_000
@@ -142,10 +145,18 @@ final class ReadPool: Sendable {
         wakeThreads()
     }
 
+    /// Passes on the jobs and the results that were left to a thread whose read has not returned. Call it now and then,
+    /// until it returns false because the pool is idle.
+    func relieveBlockedThreads() -> Bool {
+        let isBusy: Bool = state.withLockedValue { $0.count > 0 || $0.running > 0 }
+        var taken: ReadResults = takeResults()
+        taken.post(to: environment.mailbox)
+        wakeThreads()
+        return isBusy
+    }
+
     /// Wakes or starts the threads that the queued jobs need. Running threads count only while single keys are read
     /// quickly. Each further thread has a page cache of its own to fill.
-    ///
-    /// Call it now and then, for a job that was left to a thread whose read has not returned.
     func wakeThreads() {
         let now = WallClock.monotonic
         let (signals, started, source) = state.withLockedValue { state -> ([Inbox<Void>], Int, Source?) in
@@ -180,9 +191,10 @@ final class ReadPool: Sendable {
     // MARK: One thread
 
     private func open(_ source: Source) throws(StorageError) -> RevisionReader {
-        RevisionReader(
-            try StateReader(path: environment.path, as: .pooledReader), source.buffers, now: { WallClock.monotonic },
-            isRetained: environment.pins.isAvailable)
+        let reader: StateReader = try StateReader(path: environment.path, as: .pooledReader)
+        if hasLowPriority { try reader.enlargeCacheForScans() }
+        return RevisionReader(
+            reader, source.buffers, now: { WallClock.monotonic }, isRetained: environment.pins.isAvailable)
     }
 
     /// Gives up without a free file descriptor, or if the path no longer leads to the member's files.
@@ -200,7 +212,8 @@ final class ReadPool: Sendable {
         do {
             repeat {
                 try runJobs(file)
-            } while waitForJobs(signal, milliseconds: isResident ? nil : Self.idleMilliseconds)
+            } while try lend(file, untilWokenBy: signal)
+                || waitForJobs(signal, milliseconds: isResident ? nil : Self.idleMilliseconds)
         } catch {
             environment.fail(error)
         }
@@ -216,11 +229,14 @@ final class ReadPool: Sendable {
     }
 
     private func runJobs(_ file: RevisionReader) throws(StorageError) {
-        var results = ReadResults()
         var usage = ThreadUsage()
         var start = WallClock.monotonic
         while let job = state.withLockedValue({ $0.takeJob(at: start) }) {
-            if let result = try job.run(file) { results.append(result) }
+            let result: ReadResults.Element? = try job.run(file)
+            let isFull: Bool = results.withLockedValue { results in
+                if let result { results.append(result) }
+                return results.bytes > ApplyOutbox.largeResultBytes || results.count >= Self.jobsPerThread
+            }
             let nanoseconds = WallClock.monotonic - start
             let isSlow = nanoseconds > Self.slowNanoseconds
             let needsThreads = isSlow && (hasLowPriority || hasWaitedForDisk(since: &usage, nanoseconds))
@@ -228,14 +244,42 @@ final class ReadPool: Sendable {
                 $0.fastJobsNeeded = needsThreads ? Self.fastJobsAfterSlow : max(0, $0.fastJobsNeeded - 1)
             }
             if needsThreads { wakeThreads() }
-            if needsThreads || results.bytes > ApplyOutbox.largeResultBytes || results.count == Self.jobsPerThread {
+            if needsThreads || isFull {
                 try file.endRead()
-                results.post(to: environment.mailbox)
+                try postResults(file)
             }
             start = WallClock.monotonic
         }
+        try postResults(file)
+    }
+
+    /// Blocks while the loops have a backlog of large results.
+    private func postResults(_ file: RevisionReader) throws(StorageError) {
+        var taken: ReadResults = takeResults()
+        if taken.isLarge {
+            try file.endRead()
+            environment.mailbox.waitForRoom()
+        }
+        taken.post(to: environment.mailbox)
+    }
+
+    private func takeResults() -> ReadResults { results.withLockedValue { exchange(&$0, with: ReadResults()) } }
+
+    /// Parks the reader for as long as the loops use it.
+    ///
+    /// - Returns: True if there are jobs. Otherwise the transaction has ended.
+    private func lend(_ file: RevisionReader, untilWokenBy signal: Inbox<Void>) throws(StorageError) -> Bool {
+        var isUsed: Bool = true
+        while isUsed, parked.isWanted, state.withLockedValue({ $0.source != nil }) {
+            try file.beginRead()
+            var hasJobs: Bool = false
+            isUsed = parked.park(file, signal: signal) {
+                hasJobs = waitForJobs(signal, milliseconds: ParkedReaders.milliseconds)
+            }
+            if hasJobs { return true }
+        }
         try file.endRead()
-        results.post(to: environment.mailbox)
+        return false
     }
 
     /// More threads do not help a job that was slow because it waited for a core or a lock.
@@ -245,7 +289,7 @@ final class ReadPool: Sendable {
             || usage.sleeps > before.sleeps && nanoseconds >= Self.blockedNanoseconds
     }
 
-    /// Returns false if the thread must end.
+    /// Returns false after the timeout, and if the pool is suspended.
     private func waitForJobs(_ signal: Inbox<Void>, milliseconds: Int?) -> Bool {
         let answer = state.withLockedValue { state -> Bool? in
             guard state.source != nil else { return false }

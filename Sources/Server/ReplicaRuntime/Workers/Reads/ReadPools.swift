@@ -43,18 +43,29 @@ final class ReadPools: Sendable {
 
     private static let maxPointBytes = 1024
     private static let maxPointKeys = 8
+    /// Enough for the largest transaction of small keys, or for a value of about 200 KB.
+    private static let maxPagesOnLoop: Int32 = 64
 
     /// The job that runs the next step of a cursor that has begun, and posts its page to a connection loop.
     func makeStep(of cursor: ReadCursor, number: UInt64, isScan: Bool, replies: LoopQueue<ReplyBatch>) -> ReadPool.Job {
         ReadPool.Job { [self] (file) throws(StorageError) in
             if isScan { Failpoint.hit("tree.read.scan") }
             let revision = cursor.revisions?.current ?? 0
-            let (page, counted) = try file.step(cursor)
-            // Before the page is posted, so that a deletion which follows the count finds it.
-            if !counted.isEmpty { counts.withLockedValue { $0.append(counted) } }
-            if counted.hasFullBucket { wakeApplyThread() }
-            return .page(number: number, MVCCResult(page, revision: revision), to: replies)
+            return .page(number: number, finish(try file.step(cursor), at: revision), to: replies)
         }
+    }
+
+    /// Runs the first step of a point read on the calling loop. Returns nil if it needs a thread of the pool.
+    func stepWithoutWaiting(_ cursor: ReadCursor, on file: RevisionReader) -> MVCCResult<ReadPage>? {
+        let revision: Int64 = cursor.revisions?.current ?? 0
+        return file.stepWithoutWaiting(cursor, maxPages: Self.maxPagesOnLoop).map { finish($0, at: revision) }
+    }
+
+    private func finish(_ step: RevisionReader.Step, at revision: Int64) -> MVCCResult<ReadPage> {
+        // Before the page is posted, so that a deletion which follows the count finds it.
+        if !step.counts.isEmpty { counts.withLockedValue { $0.append(step.counts) } }
+        if step.counts.hasFullBucket { wakeApplyThread() }
+        return MVCCResult(step.page, revision: revision)
     }
 
     // MARK: For the apply thread

@@ -5,7 +5,7 @@ import ReplicaCore
 import V2Store
 import Workers
 
-/// The results that one thread of a `ReadPool` has collected, so that each event loop is woken once for all of its own.
+/// The results that a `ReadPool` has collected, so that each event loop is woken once for all of its own.
 struct ReadResults {
     enum Element {
         /// For the replica's loop.
@@ -32,6 +32,9 @@ struct ReadResults {
     /// The approximate size in memory.
     var bytes: Int { messageBytes + pageBytes }
 
+    /// Whether they count towards the backlog of the loops.
+    var isLarge: Bool { bytes > count * Self.smallResultBytes }
+
     mutating func append(_ result: consuming Element) {
         count += 1
         switch consume result {
@@ -48,11 +51,9 @@ struct ReadResults {
         }
     }
 
-    /// Posts and removes all results. Blocks while the loops have a backlog of large ones.
+    /// Posts and removes all results.
     mutating func post(to mailbox: LoopMailbox) {
         if bytes > Self.listPageBytes { Allocator.keepSparePages() }
-        let isLarge = bytes > count * Self.smallResultBytes
-        if isLarge { mailbox.waitForRoom() }
         mailbox.post(messages, bytes: isLarge ? messageBytes : 0)
         let receipts = isLarge && pageBytes > 0 ? [mailbox.makeReceipt(bytes: pageBytes)] : []
         while var next = pages.popLast() {
