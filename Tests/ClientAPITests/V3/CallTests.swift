@@ -199,7 +199,7 @@ struct CallTests {
         }
         func checks(after commands: V3AuthCommand...) -> [Bool] {
             for call in calls { call.changes = 0 }
-            for command in commands { replica.changeV3Auth(command, client: []) { _ in } }
+            for command in commands { replica.changeV3Auth(command, client: Array("root@host:1".utf8)) { _ in } }
             return calls.map { $0.changes > 0 }
         }
         _ = checks(after: .addRole(root))
