@@ -1,4 +1,3 @@
-import FoundationEssentials
 import GoCompat
 
 /// Construction of and access to decoded objects. Unlike the subscript, `member` matches names exactly, as Kubernetes
@@ -10,7 +9,7 @@ extension JSONValue {
     package init(_ number: some BinaryInteger) { self = .number(Array(String(number).utf8)) }
 
     /// A string with the bytes in base64 (RFC 4648 §4).
-    package init(base64 bytes: [UInt8]) { self = .string(Array(Data(bytes).base64EncodedData())) }
+    package init(base64 bytes: [UInt8]) { self = .string(Base64.encoded(bytes)) }
 
     /// For example `member("spec", "clusterIP")`.
     package func member(_ path: String...) -> JSONValue? {
