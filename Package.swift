@@ -259,7 +259,7 @@ let targets: [Target] = [
     module(
         "CLI/InspectCtl",
         [
-            "GoCompat", "Ctl", "EtcdFormats", "EtcdProto", "HTTPTransport", "History", "HistoryStore", "InspectProto",
+            "GoCompat", "Ctl", "EtcdProto", "HTTPTransport", "History", "HistoryStore", "InspectProto",
             "Kubernetes", "MVCC", "OperatorText", "Presentation", "ProcessSupport", "Recovery", "StateStore",
             "StorageFiles", protobuf,
         ]),

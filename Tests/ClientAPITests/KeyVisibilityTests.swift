@@ -51,12 +51,14 @@ struct KeyVisibilityTests {
                 // One key at a time, so that each serves as a cursor.
                 var sized: [[UInt8]] = []
                 for _ in 0...expected.count {
-                    try files.visitKeySizes(of: keys, after: sized.last) { key, _ in
-                        sized.append(key)
+                    try files.visitKeySizes(of: keys, after: sized.last) { size in
+                        sized.append(size.key)
                         return false
                     }
                 }
                 #expect(names(sized) == expected)
+                let listed = try files.keys(of: keys, where: nil, limit: PageLimit()).page.keys
+                #expect(names(listed.filter { $0.state?.isDirectory == false }.map(\.key)) == expected)
             }
         }
     }
@@ -68,8 +70,8 @@ struct KeyVisibilityTests {
             try files.visitKeySizes(
                 of: visibility(KeySelection(space, prefix: [])).keysToScan, after: Self.bytes("/other/3")
             ) {
-                key, _ in
-                sized.append(key)
+                size in
+                sized.append(size.key)
                 return true
             }
             #expect(names(sized) == ["/pre", "/prefix/k"])

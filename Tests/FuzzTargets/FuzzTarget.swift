@@ -19,7 +19,7 @@ package struct FuzzTarget: Sendable, CustomStringConvertible {
         .etcdFiles,
         .etcdImport, .routes, .certificate, .revocationList, .salvage, .kubernetes, .http2Client, .changes,
         .remoteListing,
-        .metrics,
+        .metrics, .dump,
     ]
 }
 

@@ -87,6 +87,6 @@ struct PrefixUsageTests {
                 """)
         #expect(
             usage.report.json.line.hasPrefix(
-                #"{"prefix":"","keys":300,"bytes":2985,"groups":[{"prefix":"150/","keys":3,"#))
+                #"{"prefix":"","keys":300,"bytes":2985,"oldRevisionBytes":0,"groups":[{"prefix":"150/","keys":3,"#))
     }
 }

@@ -12,6 +12,11 @@ struct MomentTests {
         ("10m ago", .time(999_400 * second)), (" 1h 30m  ago ", .time(994_600 * second)),
         ("2d ago", .time(827_200 * second)),
         ("1970-01-01 00:00:10 UTC", .time(10 * second)), ("90s", .time(999_910 * second)),
+        ("10 minutes ago", .time(999_400 * second)), ("1 hour, 1 min ago", .time(996_340 * second)),
+        ("1 week 1 day ago", .time(308_800 * second)), ("1000ms ago", .time(999_999 * second)),
+        ("1970-01-01 01:01 +0100", .time(60 * second)), ("1970-01-01 01:00:10+01", .time(10 * second)),
+        ("1970-01-01 00:00-05", .time(18_000 * second)), ("1970-01-01 00:01 UTC", .time(60 * second)),
+        ("1970-01-01 01:00:10,5 +0100 CET", .time(21 * second / 2)),
     ]
 
     @Test(arguments: forms)
@@ -22,7 +27,7 @@ struct MomentTests {
 
     @Test(arguments: [
         "", "@", "@-1", "@+1", "-5", "+5", "ago", "10 ago", "-10m ago", "yesterday", "18446744073709551616",
-        "@9223372036854775808", "2026-11-21 11:22-05", "2026-11-21T11-05:00",
+        "@9223372036854775808", "2026-11-21 11:22+1", "2 months ago", "2026-11-21T11-05:00",
         "999999999999d ago", "9999-01-01T00:00:00Z", "2026-11-21 11:22:33 CET", "\u{1b}[2J",
     ])
     func otherTextIsRejectedWithTheAcceptedForms(text: String) {
@@ -39,6 +44,13 @@ struct MomentTests {
             try Moment(parsing: text, now: 0, localOffset: { _ in -12_600 })
         }
         #expect(error?.description.contains("1970-01-01T00:00:10Z for UTC, or 1970-01-01T00:00:10-03:30 for") == true)
+    }
+
+    @Test func timeWithoutSecondsFollowsTheSameRule() throws {
+        #expect(try Moment(parsing: "1970-01-01 00:01", now: 0, localOffset: { _ in 0 }) == .time(60 * Self.second))
+        #expect(throws: MomentSyntaxError.self) {
+            try Moment(parsing: "1970-01-01 00:01", now: 0, localOffset: { _ in 3600 })
+        }
     }
 
     @Test func ageBeforeTheEarliestTimeIsClamped() throws {

@@ -11,7 +11,8 @@ import StorageFiles
 /// - Returns: The exit status: 0 on success, 1 if a problem was found or the operation was rejected, 2 for an I/O or
 ///   usage error.
 @MainActor package func runRecoveryTool(arguments: [String]) async -> Int32 {
-    ProgressLog.send { Output.standardError($0) }
+    ProgressLog.send { if !ProgressPrinter.isShown { Output.standardError($0) } }
+    ByteProgress.send(to: ProgressPrinter.follow)
     defer { ProgressPrinter.stop() }
     do {
         try Etcliteutl.requireKnownCommand(arguments.first)
@@ -55,6 +56,7 @@ struct Etcliteutl: ParsableCommand {
               etcliteutl history DIR KEY               Who changed this key, and when?
               etcliteutl backup DIR FILE               Back it up
               etcliteutl restore FILE --data-dir NEW   Restore that backup
+              etcliteutl dump FILE PREFIX              Write some of its keys as text, for etclitectl load
 
             A data directory can be inspected or backed up while a server is running on it. Only prune, defrag, mark-new and \
             choose modify their input.
@@ -65,7 +67,7 @@ struct Etcliteutl: ParsableCommand {
         version: "etcliteutl version: \(BuildVersion.etclite)\nGit SHA: \(BuildVersion.commit)",
         subcommands: [
             StatusCommand.self, ListCommand.self, GetCommand.self, HistoryCommand.self, DiffCommand.self,
-            UsageCommand.self,
+            UsageCommand.self, DumpCommand.self,
             LogCommand.self, UICommand.self, VerifyCommand.self, BackupCommand.self, RestoreCommand.self,
             ExportCommand.self,
             PruneCommand.self, ReplayCommand.self, SalvageCommand.self, CompactCommand.self, RecordCommand.self,

@@ -70,9 +70,9 @@ enum StandardStreams {
             guard count > 0 else { throw failure(operation) }
             let code = Descriptor.write(Array(buffer[..<count]), to: target)
             guard code == 0 else { throw failure(operation, code) }
-            if total == 0 { ProgressPrinter.start("bytes copied") }
+            if total == 0 { ProgressPrinter.start("copying") }
             total += count
-            ProgressPrinter.report("bytes copied", UInt64(total))
+            ProgressPrinter.reportBytes("copying", UInt64(total), of: nil)
         }
     }
 

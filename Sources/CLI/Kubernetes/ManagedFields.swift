@@ -113,9 +113,24 @@ extension KubernetesObject {
     /// The field manager of the write between two stored values, if Kubernetes has noted one. It is not escaped.
     package static func manager(from before: [UInt8]?, to after: [UInt8]?) -> String? {
         let options = Options(showsManagedFields: true)
-        guard let new = after.flatMap({ KubernetesObject($0, options: options) }) else { return nil }
-        let old = before.flatMap { KubernetesObject($0, options: options) }
-        return ManagedFields(of: new.tree).writer(
-            of: new.changes(from: old ?? new), after: ManagedFields(of: old?.tree ?? .null))?.name
+        return after.flatMap { KubernetesObject($0, options: options) }?
+            .manager(since: before.flatMap { KubernetesObject($0, options: options) })
+    }
+
+    /// The same for objects that were decoded with their managed fields.
+    package func manager(since old: KubernetesObject?) -> String? {
+        ManagedFields(of: tree).writer(of: changes(from: old ?? self), after: ManagedFields(of: old?.tree ?? .null))?
+            .name
+    }
+
+    /// `tree` as kubectl shows it by default, of an object that was decoded with its managed fields.
+    package var treeWithoutManagedFields: JSONValue {
+        .object(
+            tree.members.map {
+                (
+                    $0.name,
+                    $0.name.elementsEqual("metadata".utf8) ? $0.value.setting("managedFields", to: nil) : $0.value
+                )
+            })
     }
 }

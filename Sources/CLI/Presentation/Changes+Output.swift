@@ -45,12 +45,10 @@ extension KeyChange {
         return isJSON ? headingJSON.line : heading
     }
 
-    package var json: JSONValue { json(before: before) }
+    package var json: JSONValue { headingJSON.adding(statesJSON(before: before)) }
 
-    fileprivate func json(before: KeyState?) -> JSONValue {
-        headingJSON.adding([
-            "before": before?.json(in: space) ?? JSONValue.null, "after": after?.json(in: space) ?? JSONValue.null,
-        ])
+    fileprivate func statesJSON(before: KeyState?) -> JSONValue {
+        ["before": before?.json(in: space) ?? JSONValue.null, "after": after?.json(in: space) ?? JSONValue.null]
     }
 
     var headingJSON: JSONValue {
@@ -68,15 +66,25 @@ extension KeyDifference {
         isUnchanged ? "unchanged" : before == nil ? "added" : after == nil ? "deleted" : "changed"
     }
 
+    private var heading: String { ColumnLayout.padded(kind, to: 7) + "  " + KeyFormat.format(key) }
+
     /// One line with the kind, key and values. A diff follows if a value is long.
-    package var text: String {
-        Transition(from: before, to: after).text(
-            heading: ColumnLayout.padded(kind, to: 7) + "  " + KeyFormat.format(key))
+    package var text: String { Transition(from: before, to: after).text(heading: heading) }
+
+    /// The fields of the key's last change, if that is known, with `change` for the kind and the state before its first
+    /// change as `before`.
+    package var json: JSONValue { headingJSON.adding(last.statesJSON(before: before)) }
+
+    private var headingJSON: JSONValue {
+        (["change": kind] as JSONValue).adding(
+            last.index == 0 ? ["api": last.space.name, "key": JSONBytes(key)] : last.headingJSON)
     }
 
-    /// The fields of the key's last change, with `change` for the kind and the state before its first change as
-    /// `before`.
-    package var json: JSONValue { (["change": kind] as JSONValue).adding(last.json(before: before)) }
+    /// The output of `diff`. The brief form has no values.
+    package func output(isJSON: Bool, isBrief: Bool) -> String {
+        guard isBrief else { return isJSON ? json.line : text }
+        return isJSON ? headingJSON.line : heading
+    }
 }
 
 extension TimeText {

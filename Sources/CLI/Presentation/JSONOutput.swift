@@ -71,7 +71,7 @@ extension JSONValue: JSONConvertible, ExpressibleByDictionaryLiteral {
         return String(decoding: text, as: UTF8.self)
     }
 
-    private func append(to text: inout [UInt8]) {
+    func append(to text: inout [UInt8]) {
         switch self {
         case .null: text += "null".utf8
         case .bool(let value): text += value.description.utf8

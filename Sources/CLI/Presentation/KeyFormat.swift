@@ -49,8 +49,13 @@ package struct KeyArgument {
         guard space == .v2 else {
             return isPrefix ? KeySelection(.v3, prefix: bytes) : KeySelection(.v3, KeyRange(bytes))
         }
-        let cleaned = GoText.cleaned(path: bytes)
-        let path = cleaned.last == UInt8(ascii: "/") ? Array(cleaned.dropLast()) : cleaned
+        let path: [UInt8] = Self.path(bytes)
         return isPrefix ? KeySelection(subtree: path) : KeySelection(.v2, KeyRange(path))
+    }
+
+    /// The v2 node that a key names; empty for the root.
+    package static func path(_ key: [UInt8]) -> [UInt8] {
+        let cleaned = GoText.cleaned(path: key)
+        return cleaned.last == UInt8(ascii: "/") ? Array(cleaned.dropLast()) : cleaned
     }
 }

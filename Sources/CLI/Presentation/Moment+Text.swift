@@ -21,7 +21,7 @@ package struct MomentSyntaxError: Error, Equatable, CustomStringConvertible {
 extension Moment {
     /// The accepted forms, for help texts.
     package static let syntax =
-        "a log index (1234), a revision (@567), a time (2026-11-21T11:22:33Z, '2026-11-21 11:22:33 UTC'), an age ('10m ago', '2d ago') or 'now'"
+        "a log index (1234), a revision (@567), a time (2026-11-21T11:22:33Z, '2026-11-21 12:22 +0100'), an age ('10m ago', '2 days ago') or 'now'"
 
     /// Parses a WHEN argument. The word `ago` is optional.
     ///
@@ -36,7 +36,9 @@ extension Moment {
             self = moment
             return
         }
-        guard let time = RFC3339.nanoseconds(parsingWithoutZone: trimmed) else { throw MomentSyntaxError(text) }
+        guard let time = RFC3339.nanoseconds(parsingWithoutZone: TypedTime.timestamp(trimmed)) else {
+            throw MomentSyntaxError(text)
+        }
         // Without a zone, the text log has the local time, and SQLite has UTC. A wrong guess would revert hours too
         // much.
         let offset = localOffset(time)
@@ -70,11 +72,11 @@ extension Moment {
         guard let first = number.first, ("0"..."9").contains(first) else { return nil }
         if isRevision { return Int64(number).map(Moment.revision) }
         if let index = UInt64(text) { return .index(index) }
-        if let time = RFC3339.nanoseconds(parsing: text) { return .time(time) }
+        if let time = RFC3339.nanoseconds(parsing: TypedTime.timestamp(text)) { return .time(time) }
         if text.hasSuffix(" UTC") {
             return RFC3339.nanoseconds(parsingWithoutZone: String(text.dropLast(4))).map(Moment.time)
         }
-        let duration = (text.hasSuffix("ago") ? text.dropLast(3) : text[...]).filter { $0 != " " }
+        let duration: String = TypedTime.duration(text.hasSuffix("ago") ? text.dropLast(3) : text[...])
         return GoLiteral.duration(duration, allowsDays: true).map { .time(Int64(clamping: Int128(now) - Int128($0))) }
     }
 }

@@ -6,21 +6,25 @@ extension UsageReport {
     package var text: String {
         let total = total
         func row(_ amount: Amount, _ name: String) -> [String] {
-            let percent = Int128(amount.bytes) * 100 / Int128(max(1, total.bytes))
-            return [GoFormat.size(amount.bytes), "\(percent)%", "\(amount.keys)", name]
+            let percent = amount.allBytes * 100 / max(1, total.allBytes)
+            let old: [String] = total.oldBytes > 0 ? [GoFormat.size(amount.oldBytes)] : []
+            return [GoFormat.size(amount.bytes)] + old + ["\(percent)%", "\(amount.keys)", name]
         }
-        var rows = [["BYTES", "SHARE", "KEYS", "PREFIX"]] + groups.map { row($0.amount, KeyFormat.format($0.prefix)) }
-        if other.keys > 0 { rows.append(row(other, "(other)")) }
+        let heading: [String] = ["BYTES"] + (total.oldBytes > 0 ? ["OLD REVISIONS"] : []) + ["SHARE", "KEYS", "PREFIX"]
+        var rows = [heading] + groups.map { row($0.amount, KeyFormat.format($0.prefix)) }
+        if other != Amount() { rows.append(row(other, "(other)")) }
         return ColumnLayout.text(rows + [row(total, "(total)")], isRightAligned: true)
     }
 
     package var json: JSONValue {
-        let groups: [JSONValue] = groups.map {
-            ["prefix": JSONBytes($0.prefix), "keys": $0.amount.keys, "bytes": $0.amount.bytes]
+        func json(_ amount: Amount) -> JSONValue {
+            ["keys": amount.keys, "bytes": amount.bytes, "oldRevisionBytes": amount.oldBytes]
         }
-        let other: JSONValue = ["keys": other.keys, "bytes": other.bytes]
-        return [
-            "prefix": JSONBytes(prefix), "keys": total.keys, "bytes": total.bytes, "groups": groups, "other": other,
-        ]
+        func json(_ amount: Amount, of prefix: [UInt8]) -> JSONValue {
+            (["prefix": JSONBytes(prefix)] as JSONValue).adding(json(amount))
+        }
+        return json(total, of: prefix).adding([
+            "groups": groups.map { json($0.amount, of: $0.prefix) }, "other": json(other),
+        ])
     }
 }

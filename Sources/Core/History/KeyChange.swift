@@ -188,6 +188,14 @@ package struct KeyDifference: Equatable, Sendable {
         self.last = last
     }
 
+    /// Of two states that no known change connects. `last` then has the index 0.
+    package init(_ key: [UInt8], in space: KeySpace, from before: KeyState?, to after: KeyState?) {
+        self.before = before
+        last = KeyChange(
+            space: space, key: key, index: 0, revision: 0, time: 0, user: nil, client: [],
+            action: after == nil ? .delete : .put, before: before, after: after)
+    }
+
     package var key: [UInt8] { last.key }
     package var after: KeyState? { last.after }
     /// The approximate size in memory.

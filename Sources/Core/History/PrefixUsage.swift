@@ -6,15 +6,21 @@ package struct UsageReport: Equatable, Sendable {
         package var keys: Int64
         /// The sizes of the keys and their current values.
         package var bytes: Int64
+        /// The same for the v3 revisions that the next compaction may remove, including deletions.
+        package var oldBytes: Int64
 
-        package init(keys: Int64 = 0, bytes: Int64 = 0) {
+        package init(keys: Int64 = 0, bytes: Int64 = 0, oldBytes: Int64 = 0) {
             self.keys = keys
             self.bytes = bytes
+            self.oldBytes = oldBytes
         }
+
+        package var allBytes: Int128 { Int128(bytes) + Int128(oldBytes) }
 
         package mutating func add(_ other: Amount) {
             keys = Int64(clamping: Int128(keys) + Int128(other.keys))
             bytes = Int64(clamping: Int128(bytes) + Int128(other.bytes))
+            oldBytes = Int64(clamping: Int128(oldBytes) + Int128(other.oldBytes))
         }
     }
 
@@ -56,9 +62,13 @@ package struct PrefixUsage: Sendable {
     }
 
     /// Counts one key that begins with the prefix.
-    package mutating func add(key: [UInt8], valueBytes: Int) {
+    ///
+    /// - Parameter valueBytes: Nil for a key of which only old revisions count.
+    package mutating func add(key: [UInt8], valueBytes: Int?, oldBytes: Int = 0) {
         let name = key.prefix(nameLength(of: key))
-        let amount = UsageReport.Amount(keys: 1, bytes: Int64(clamping: Int128(key.count) + Int128(valueBytes)))
+        let amount = UsageReport.Amount(
+            keys: valueBytes == nil ? 0 : 1,
+            bytes: valueBytes.map { Int64(clamping: Int128(key.count) + Int128($0)) } ?? 0, oldBytes: Int64(oldBytes))
         if usage.groups.last?.prefix[...] == name { return usage.groups[usage.groups.count - 1].amount.add(amount) }
         add(amount, to: Array(name))
     }
@@ -80,8 +90,8 @@ package struct PrefixUsage: Sendable {
             }
         }
         groups.sort {
-            $0.amount.bytes != $1.amount.bytes
-                ? $0.amount.bytes > $1.amount.bytes : $0.prefix.compareBytes(to: $1.prefix) < 0
+            $0.amount.allBytes != $1.amount.allBytes
+                ? $0.amount.allBytes > $1.amount.allBytes : $0.prefix.compareBytes(to: $1.prefix) < 0
         }
         let other = groups.dropFirst(maxGroups).reduce(into: usage.other) { $0.add($1.amount) }
         return UsageReport(prefix: usage.prefix, groups: Array(groups.prefix(maxGroups)), other: other)

@@ -10,6 +10,15 @@ extension Inspect {
             let prefix: Data?
             let keys: Int64
             let bytes: Int64
+            /// A member of 1.3 sends none.
+            let oldBytes: Int64?
+
+            init(_ amount: UsageReport.Amount, of prefix: [UInt8]?) {
+                self.prefix = prefix.map { Data($0) }
+                keys = amount.keys
+                bytes = amount.bytes
+                oldBytes = amount.oldBytes
+            }
         }
 
         private let groups: [Group]
@@ -18,16 +27,16 @@ extension Inspect {
         package let isFiltered: Bool
 
         package init(_ report: UsageReport, next: [UInt8]?, isFiltered: Bool) {
-            groups =
-                report.groups.map { Group(prefix: Data($0.prefix), keys: $0.amount.keys, bytes: $0.amount.bytes) }
-                + [Group(prefix: nil, keys: report.other.keys, bytes: report.other.bytes)]
+            groups = report.groups.map { Group($0.amount, of: $0.prefix) } + [Group(report.other, of: nil)]
             self.next = next.map { Data($0) }
             self.isFiltered = isFiltered
         }
 
         package func add(to usage: inout PrefixUsage) {
             for group in groups {
-                usage.add(UsageReport.Amount(keys: group.keys, bytes: group.bytes), to: group.prefix.map { Array($0) })
+                usage.add(
+                    UsageReport.Amount(keys: group.keys, bytes: group.bytes, oldBytes: group.oldBytes ?? 0),
+                    to: group.prefix.map { Array($0) })
             }
         }
     }

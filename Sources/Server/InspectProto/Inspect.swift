@@ -11,6 +11,10 @@ package enum Inspect {
     /// A question about one key store.
     package enum Query: String, Sendable, CaseIterable {
         case status, position, changes, differences, usage
+        /// The v2 API lists no hidden nodes, has no pages, and replaces bytes that are not UTF-8.
+        case keys
+
+        package static func all(in space: KeySpace) -> [Query] { allCases.filter { $0 != .keys || space == .v2 } }
 
         package func path(in space: KeySpace) -> String { "\(Inspect.pathPrefix)v\(space.rawValue)/\(rawValue)" }
     }
@@ -275,6 +279,8 @@ package enum Inspect {
             case busy
             /// Another member may have an answer.
             case unavailable
+            /// The server lacks the route.
+            case unsupported
         }
 
         package var reason: Reason

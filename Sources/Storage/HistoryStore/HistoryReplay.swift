@@ -263,10 +263,11 @@ final class ReplayRun {
         let state = store.state
         // New values are appended. Only a compaction changes the rows that were verified.
         let trustedChange = store.compactedRows == 0 ? verifiedChange : nil
-        try StateSummary(reader, trustingValuesUpTo: trustedChange ?? .min) {
-            self.replay.progress?("verifying the state database", UInt64($0), nil)
+        try ProgressLog("checking \(store.connection.path)").countingReads(of: reader.connection, stage: "the result") {
+            () throws(StorageError) in
+            try StateSummary(reader, trustingValuesUpTo: trustedChange ?? .min).require(
+                state, file: store.connection.path)
         }
-        .require(state, file: store.connection.path)
         try confirmByNextHash()
         try reader.endRead()
         // A connection keeps an exclusive lock after it is closed, for as long as one of its statements exists.
@@ -391,7 +392,7 @@ final class ReplayRun {
         {
             try flush()
         }
-        guard index % 4096 == 0 else { return }
+        guard index % 64 == 0 else { return }
         guard !replay.cancellation.isCancelled else { throw .rejected("the replay was cancelled") }
         replay.progress?("applying the log", index - start, goal - start)
     }

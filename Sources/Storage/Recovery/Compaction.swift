@@ -44,18 +44,19 @@ package enum Compaction {
                 // The log may replace a corrupt value, or compare it, and the check of the copy would notice neither.
                 let stored = try source.stateReader.state()
                 if stored.applied.index < source.committed {
-                    try StateSummary(source.stateReader) { progress?("reading the state database", UInt64($0), nil) }
-                        .require(stored, file: directory.stateDatabase)
+                    try ProgressLog("checking \(directory.stateDatabase)").countingReads(
+                        of: source.stateReader.connection, stage: "the source"
+                    ) { () throws(StorageError) in
+                        try StateSummary(source.stateReader).require(stored, file: directory.stateDatabase)
+                    }
                 }
                 let expected = try source.currentState(progress).state
-                progress?("copying the state database", 0, nil)
                 if source.hasStateDatabase { try StateCopy.make(of: directory, to: target.stateDatabase) }
                 let state = try BackupFile.reportingErrors(directory.stateDatabase, inPlaceOf: target.stateDatabase) {
                     () throws(StorageError) in
                     let state = try StateCopy.catchUp(
                         target.stateDatabase, with: source.log, upTo: source.committed, maxV2Events: source.maxV2Events,
                         progress: progress)
-                    progress?("verifying the state database", 0, nil)
                     try StateCopy.checkAndRemoveLeftovers(target.stateDatabase)
                     return state
                 }

@@ -122,6 +122,7 @@ struct EtcdImport {
             new.advance(toIndex: snapshot?.store?.index ?? 0)
             if let database {
                 for lease in database.leases { new.grant(lease: lease.id, seconds: lease.seconds) }
+                ByteProgress.begin("converting etcd's data", writing: new.path, like: database.path)
                 var keys = try database.keys()
                 while let key = try keys.next() { try new.add(key) }
                 new.advance(toRevision: keys.revision, compacted: keys.compacted)

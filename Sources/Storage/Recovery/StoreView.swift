@@ -7,14 +7,16 @@ import StateStore
 import StateTransfer
 import StorageFiles
 
-/// A read-only view of the keys and the history in a data directory, a backup or an archive, as of the moment it was
-/// opened.
+/// A read-only view of the keys and the history in a data directory, a backup, a snapshot of etcd or an archive, as of
+/// the moment it was opened.
 ///
 /// The view of a running member holds a read transaction, which keeps the member's WAL from being reused, and retention
 /// removes the segments that it lists. Do not keep such a view while idle; open a new one. Confined to one thread.
 package final class StoreView {
     package enum Kind: Sendable {
-        case directory, backup, archive
+        case directory, archive
+        /// Also a snapshot of etcd.
+        case backup
     }
 
     /// The queries that the view must answer. Of an archive, only the files for those are read. Nil stands for either
@@ -52,6 +54,8 @@ package final class StoreView {
     private var archiveNotices: [String] = []
     private let store: RecordedStore
     private let isDiverged: Bool
+    /// Keeps the file that a snapshot of etcd was converted to.
+    private var backup: SavedState?
 
     /// A backup is verified in full first.
     ///
@@ -76,8 +80,9 @@ package final class StoreView {
         isRunning = kind == .directory && directory.lockHolder != .unlocked
         isDiverged = kind == .directory && CorruptionMarker(in: directory).isDiverged
         guard kind != .backup else {
-            _ = try Backup.inspect(of: path)
-            store = try RecordedStore(backup: path)
+            let saved: SavedState = try SavedState(path)
+            store = try RecordedStore(backup: saved.backup)
+            backup = saved
             return
         }
         if let archive {
@@ -225,18 +230,32 @@ package final class StoreView {
     }
 
     /// Adds the selected keys that exist at `index` to `usage`, without v2's directories.
-    package func usage(of keys: KeySelection, at index: UInt64, _ usage: PrefixUsage, progress: ProgressReport? = nil)
+    ///
+    /// - Parameter withOldRevisions: Adds the old v3 revisions in the state database, which an archive does not have.
+    package func usage(
+        of keys: KeySelection, at index: UInt64, _ usage: PrefixUsage, withOldRevisions: Bool = false,
+        progress: ProgressReport? = nil
+    )
         throws(HistoryError) -> UsageReport
     {
         var usage = usage
         var count: UInt64 = 0
+        var old: OldRevisions = OldRevisions(of: keys, in: withOldRevisions ? store.stored : nil)
         try scan(keys, at: index) { key, state in
+            old.add(upTo: key, to: &usage)
             if !state.isDirectory { usage.add(key: key, valueBytes: state.value.count) }
             count += 1
             if count % 10_000 == 0 { progress?("counting keys", count, nil) }
             return .next
         }
+        old.add(upTo: nil, to: &usage)
+        if let failure = old.failure { throw .unreadable(failure.description) }
         return usage.report
+    }
+
+    /// About how many keys are selected, for a bar of progress; nil if that is not cheap to find out.
+    package func estimatedCount(of keys: KeySelection) -> UInt64? {
+        (try? store.stored?.count(of: keys)).map { UInt64(clamping: $0) }
     }
 
     private var mayBeRecording: Bool {

@@ -6,6 +6,9 @@ import CVFS
 /// If a view comes first in its hash table of the schema, SQLite takes the view's root page, 0, for the sign of a check
 /// of a single table. It then reads neither the freelist nor looks for pages that nothing refers to.
 extension Connection {
+    /// SQLite walks the pages of each table, and then its rows.
+    package static let integrityCheckPasses: Int = 2
+
     /// Reads every page that is in use, and throws the first finding.
     ///
     /// - Parameter onLostPages: If set, pages that nothing refers to are reported there, and are no error.

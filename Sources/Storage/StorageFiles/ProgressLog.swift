@@ -40,13 +40,23 @@ package final class ProgressLog {
     }
 
     /// Reports the pages that `body` reads, because a single call into SQLite can take minutes.
+    ///
+    /// - Parameters:
+    ///   - passes: How often `body` reads a typical file.
+    ///   - reading: Counts for a bar that the caller shows when it chooses. By default, one is shown at once.
     package func countingReads<Value, Failure>(
-        of connection: Connection, stage: String, _ body: () throws(Failure) -> Value
+        of connection: Connection, stage: String, passes: Int = 1, reading: ByteProgress.Reading? = nil,
+        _ body: () throws(Failure) -> Value
     ) throws(Failure) -> Value {
         let label = stage + ", pages read"
+        let bar: ByteProgress.Reading =
+            reading ?? ByteProgress.Reading("checking, " + stage, of: connection.path, passes: passes)
+        if reading == nil { bar.show() }
+        let pageBytes: Int = (try? connection.pageBytes()) ?? 0
         var pages: UInt64 = 0
         let onRead = { (_: Int) in
             pages += 1
+            bar.add(pageBytes)
             self.report(label, pages, nil)
         }
         return try connection.observingReads(onRead, during: body)

@@ -1,18 +1,16 @@
-import OperatorText
-
 /// Decides what `ProgressPrinter` writes, so that progress never mixes with results or covers a question.
 struct ProgressLine {
-    var stage: String
-    var done: UInt64 = 0
-    var total: UInt64?
+    var progress: Progress
 
+    /// The first reading of the present stage, from which its speed is measured.
+    private var origin: (stage: String, done: UInt64, seconds: Int64)?
     /// The length of the text that a terminal shows now.
     private var shownColumns = 0
     private var hasRecentOutput = false
     /// Whether the output ends within a line, as a question does.
     private var isLineOpen = false
 
-    init(_ stage: String) { self.stage = stage }
+    init(_ stage: String) { progress = Progress(stage: stage) }
 
     /// Returns the text to write. It is empty if there was other output since the last tick.
     ///
@@ -21,15 +19,24 @@ struct ProgressLine {
     mutating func tick(seconds: Int64, columns: Int?) -> String {
         defer { hasRecentOutput = false }
         guard !hasRecentOutput, !isLineOpen else { return "" }
-        var text = SafeText.escaped(stage.utf8)
-        if done > 0 || total != nil { text += ": \(done)" }
-        if let total, total > 0 { text += " of \(total) (\(Int(Double(min(done, total)) / Double(total) * 100)) %)" }
-        text += " [\(seconds) s]"
-        guard let columns else { return text + "\n" }
+        let secondsLeft: UInt64? = estimate(at: seconds)
+        guard let columns else { return progress.logLine(seconds: seconds, secondsLeft: secondsLeft) + "\n" }
         // A line that wraps cannot be erased.
-        let shown = String(text.suffix(max(columns - 1, 1)))
+        let shown: String = progress.bar(seconds: seconds, secondsLeft: secondsLeft, columns: max(columns - 1, 1))
         defer { shownColumns = shown.count }
         return erase() + shown
+    }
+
+    /// The time that the stage still needs, at its average speed so far.
+    private mutating func estimate(at seconds: Int64) -> UInt64? {
+        let done: UInt64 = progress.done()
+        guard let origin, origin.stage == progress.stage, origin.done <= done else {
+            origin = (progress.stage, done, seconds)
+            return nil
+        }
+        guard let total = progress.total, origin.done < done, done < total else { return nil }
+        let left: Double = Double(total - done) / Double(done - origin.done) * Double(seconds - origin.seconds)
+        return UInt64(exactly: left.rounded(.up))
     }
 
     mutating func noteOutput(endsLine: Bool) {

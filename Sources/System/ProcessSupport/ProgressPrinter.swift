@@ -29,12 +29,27 @@ package enum ProgressPrinter {
         }
     }
 
+    /// Whether a command should spend time on finding a total.
+    package static var isShown: Bool { line.withLock { $0 != nil } }
+
     /// Has no effect before `start`.
     @Sendable package static func report(_ stage: String, _ done: UInt64 = 0, _ total: UInt64? = nil) {
+        line.withLock { $0?.progress = Progress(stage: stage, done: { done }, total: total) }
+    }
+
+    package static func reportBytes(_ stage: String, _ bytes: UInt64, of total: UInt64?) {
+        line.withLock { $0?.progress = Progress(stage: stage, done: { bytes }, total: total, isInBytes: true) }
+    }
+
+    package static func reportKeys(_ stage: String, _ keys: UInt64, of total: UInt64?, bytes: UInt64) {
+        line.withLock { $0?.progress = Progress(stage: stage, done: { keys }, total: total, bytes: bytes) }
+    }
+
+    /// Shows a stage whose bytes are read off by the printing thread.
+    @Sendable package static func follow(_ stage: String, totalBytes: Int, done: @escaping @Sendable () -> Int) {
         line.withLock {
-            $0?.stage = stage
-            $0?.done = done
-            $0?.total = total
+            $0?.progress = Progress(
+                stage: stage, done: { UInt64(clamping: done()) }, total: UInt64(clamping: totalBytes), isInBytes: true)
         }
     }
 

@@ -35,9 +35,13 @@ struct HistoryExportTests {
         _ = try server.stop()
         #expect(try export(to: testDir("b")).succeeded)
 
-        let sql = "select *, quote(value), quote(previous_value), quote(user), hex(key), typeof(key) from history"
         let history = data + "/member/history/"
         let segment = try #require(Files.names(history).first { $0.hasPrefix("log-") && $0.hasSuffix(".db") })
+        let columns = try Program.sqlite3(
+            history + segment, "select group_concat('[' || name || ']') from pragma_table_info('history')"
+        ).text
+        let sql =
+            "select \(columns), quote(value), quote(previous_value), quote(user), hex(key), typeof(key) from history"
         let expected = try query(history + segment, sql + " where api = 'v3'")
         #expect(expected.contains("green"))
         for file in [testDir("a"), testDir("b")] {

@@ -42,6 +42,8 @@ struct KubernetesDecodingTests {
             Issue.record("\(key(of: theirs)) differs from kubectl's:\n\(diff)")
         }
 
+        try expectTableToEqualKubectl()
+
         // The programs show the same, without managedFields and Secret data.
         let shown = try Program.etcliteutl(
             "get", "--v3", "--pretty", store.testDir("data"), "/registry/limitranges/default/sample")
@@ -50,6 +52,42 @@ struct KubernetesDecodingTests {
         let history = try store.ctl("history", "/registry/secrets/default/sample")
         #expect(history.contains("~ data.password: (hidden) -> (hidden)"), "\(history)")
         #expect(!history.contains("hunter") && !history.contains(V3JSONClient.base64("hunter")), "\(history)")
+    }
+
+    /// Also runs the queries of the guide.
+    private func expectTableToEqualKubectl() throws {
+        let resources = "deploy,sts,ds,rs,job,cj,po,svc,cm,sa,pvc,ing,role,ns,crd,widgets"
+        let served = try documents(kubectl("get", resources, "-A", "-o", "json")).flatMap {
+            $0.member("items")?.elements ?? []
+        }
+        let shell = ShellSession(in: store.testDir, port: store.server.port)
+        try shell(
+            "etclitectl history /registry/ --prefix --into changes.db; etcliteutl dump data /registry/ --into cluster.db"
+        )
+        // The controllers go on writing, so each version is looked up in the history.
+        let rows = try shell("sqlite3 changes.db 'select object from history where object is not null'").split(
+            separator: "\n")
+        let stored = Dictionary(
+            grouping: try rows.map { row in
+                var reader = JSONReader(Array(row.utf8))
+                return try reader.parseDocument()
+            }
+        ) { $0.member("metadata", "resourceVersion")?.scalarText }
+        #expect(Set(served.map { $0.member("kind")?.scalarText }).count == 16)
+        for object in served {
+            #expect(stored[object.member("metadata", "resourceVersion")?.scalarText] == [object], "\(key(of: object))")
+        }
+        #expect(
+            try shell("sqlite3 cluster.db 'select count(*) from keys where kind is null or object is null'") == "0\n")
+
+        let guide = try String(contentsOfFile: Repository.root + "/docs/sql.md", encoding: .utf8)
+        let queries = guide.matches(of: /(?m)^sqlite3 (?:cluster|changes)\.db "[^"]*"/).map { String($0.0) }
+        #expect(queries.count == 3)
+        for query in queries {
+            #expect(
+                try !shell(query.replacing("'nginx:%'", with: "'%'").replacing("'pg-staging'", with: "''")).isEmpty,
+                "\(query)")
+        }
     }
 
     private func createObjects() throws {

@@ -16,7 +16,7 @@ struct BackupCommand: AsyncParsableCommand {
         usage: "etcliteutl backup <dir> <file>\netcliteutl backup [--endpoints <url>] <file>",
         discussion: """
             Reads a data directory, on which a server may be running.
-            Without a directory, downloads the backup from one member. With authentication, --user needs the role root.
+            Without a directory, downloads the backup from the first of the endpoints that is healthy. With authentication, --user needs the role root.
             With - as the file, the backup is made and verified in TMPDIR and then written to standard output, and all messages \
             go to standard error.
             If the member has no quorum, or has stopped with writes that are not known to be committed, the backup may lack \
@@ -75,8 +75,9 @@ struct BackupCommand: AsyncParsableCommand {
 
     private func copy(to file: String) async throws -> Outcome {
         if paths.count == 1 {
+            common.startProgress("waiting for the server's copy")
             let (manifest, mayBeStale): (CopyManifest, Bool) = try await connection.downloadBackup(
-                to: file, within: commandTimeout, progress: common.progressReporter())
+                to: file, within: commandTimeout)
             if mayBeStale { Output.note(Backup.staleNotice) }
             return Outcome(manifest: manifest, isDoubtful: mayBeStale)
         }

@@ -154,6 +154,9 @@ struct HistoryCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("Stop after this many changes; 0 shows all.", valueName: "count"))
     var limit: UInt = 0
 
+    @Option(help: ArgumentHelp("Show only this many of the newest changes.", valueName: "count"))
+    var last: Int?
+
     @Flag(help: "Print one line for each change, without the values.")
     var brief = false
 
@@ -173,7 +176,11 @@ struct HistoryCommand: AsyncParsableCommand {
 
     @OptionGroup var common: CommonOptions
 
-    func validate() throws { _ = try target.key(key) }
+    func validate() throws {
+        _ = try target.key(key)
+        guard last ?? 1 > 0 else { throw ValidationError("--last must be at least 1") }
+        guard last == nil || limit == 0 else { throw ValidationError("give either --limit or --last") }
+    }
 
     func run() async throws {
         let filter: ChangeFilter
@@ -181,35 +188,8 @@ struct HistoryCommand: AsyncParsableCommand {
             throw ValidationError("--action: \(error)")
         }
         try await target.query(target.key(key), isPrefix: prefix, common).printHistory(
-            since: since, until: until, filter: filter, limit: Int(clamping: limit), isBrief: brief, into: into)
-    }
-}
-
-struct DiffCommand: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "diff", abstract: "Show the keys that differ between two points in time.",
-        usage: "etcliteutl diff <source> [<prefix>] --from <when> [<options>]",
-        discussion: "Prints the keys in byte order; with -w json, one object per line."
-    ).withExamples("/var/lib/etclite /config/ --from '10m ago'", "/mnt/archive --from @100 --to @200")
-
-    @OptionGroup var target: KeySource
-
-    @Argument(help: "The v3 prefix or the v2 directory to compare (default: all keys).")
-    var prefix: String?
-
-    @Flag(name: .customLong("prefix"), help: "Compare the keys with this prefix (the default).")
-    var hasPrefixFlag = false
-
-    @Option(help: Moment.help("The earlier point in time"), transform: Moment.option)
-    var from: Moment
-
-    @Option(help: Moment.help("The later point in time, instead of the present"), transform: Moment.option)
-    var to: Moment?
-
-    @OptionGroup var common: CommonOptions
-
-    func run() async throws {
-        try await target.query(target.argument(prefix), common).printDifferences(from: from, to: to)
+            since: since, until: until, filter: filter, limit: Int(clamping: limit), last: last, isBrief: brief,
+            into: into)
     }
 }
 
@@ -217,7 +197,8 @@ struct UsageCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "du", abstract: "Show the keys and bytes below a prefix, largest group first.",
         usage: "etcliteutl du <source> [<prefix>] [<options>]",
-        discussion: "Counts the bytes of the keys and their values, without earlier revisions."
+        discussion:
+            "Counts the bytes of the keys and their values. Except with --at or an archive, it also counts the old revisions that a compaction would remove."
     ).withExamples("backup.db", "/var/lib/etclite /registry/ --depth 2")
 
     @OptionGroup var target: KeySource

@@ -8,7 +8,7 @@ import ProcessSupport
 import Recovery
 import StorageFiles
 
-struct UICommand: ParsableCommand {
+struct UICommand: ParsableCommand, Sendable {
     static let configuration = CommandConfiguration(
         commandName: "ui", abstract: "Browse the keys and their history in a web browser.",
         discussion: """
@@ -17,11 +17,7 @@ struct UICommand: ParsableCommand {
             """
     ).withExamples("/var/lib/etclite", "/mnt/archive --port 8080")
 
-    @Argument(help: "A data directory, a backup file or an archive.")
-    var source: String
-
-    @Option(help: ArgumentHelp("The timeline to read, if the archive has several.", valueName: "id"))
-    var timeline: String?
+    @OptionGroup var location: SourceOptions
 
     @Option(help: "The port to listen on (default: any free one).")
     var port: UInt16?
@@ -29,11 +25,13 @@ struct UICommand: ParsableCommand {
     @Option(help: "The --etcd-prefix of kube-apiserver.")
     var etcdPrefix = ObjectKey.defaultPrefix
 
+    func validate() throws { _ = try location.arguments() }
+
     func run() throws {
         let loop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
         let token = UIResponder.makeToken()
-        let shown = UISource(path: source, timeline: timeline, layout: ObjectLayout(prefix: etcdPrefix))
-        let listener = try loop.submit {
+        let listener = try loop.submit { [self] in
+            let shown = UISource(files: location.files(), layout: ObjectLayout(prefix: etcdPrefix))
             let responder = try UIResponder(source: shown, token: token)
             var limits = HTTPServerLimits()
             limits.maxConnections = 256

@@ -1,13 +1,8 @@
 import ArgumentParser
 import EtcdClient
-import FoundationEssentials
 import HTTPTransport
-import NIOPosix
 import OperatorText
 import ProcessSupport
-import Recovery
-import StateTransfer
-import StorageFiles
 import TLS
 
 import enum GoCompat.Blanks
@@ -16,7 +11,7 @@ import enum GoCompat.Blanks
 struct ConnectionOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "The members, separated by commas; only one for a backup. Defaults to ETCDCTL_ENDPOINTS or 127.0.0.1:2379.",
+            "The members, separated by commas. Defaults to ETCDCTL_ENDPOINTS or 127.0.0.1:2379.",
             valueName: "urls"))
     var endpoints: String?
 
@@ -89,63 +84,5 @@ struct ConnectionOptions: ParsableArguments {
             throw ValidationError("--user needs a password; set ETCDCTL_PASSWORD")
         }
         return (String(user[..<colon]), String(user[colon...].dropFirst()))
-    }
-
-    /// Downloads an online backup from `GET /etclite/backup`, streams it to a file, and verifies it.
-    func downloadBackup(to path: String, within timeout: Duration?, progress: @escaping ProgressReport) async throws
-        -> (manifest: CopyManifest, mayBeStale: Bool)
-    {
-        let urls = try urls()
-        guard urls.count == 1 else {
-            throw ValidationError("a backup comes from one member; name only one in --endpoints")
-        }
-        let url = urls[0].with(target: "/etclite/backup")
-        var headers = HTTPClientHeaders()
-        if let (name, password) = try credentials() {
-            headers.append("Authorization", "Basic " + Data("\(name):\(password)".utf8).base64EncodedString())
-        }
-        var request = HTTPClientRequest(method: "GET", url: url, headers: headers)
-        request.deadlines.total = timeout
-        let incoming = try IncomingBackup(to: path)
-        do {
-            let headers: HTTPClientHeaders = try await receive(request, into: incoming, progress)
-            progress("verifying the backup", 0, nil)
-            return (
-                try incoming.finish(stateHash: headers["X-Etclite-State-Hash"]),
-                headers["X-Etclite-May-Be-Stale"] != nil
-            )
-        } catch {
-            if let error = error as? StorageError { throw error }
-            throw StorageError.failed("\(url.hostHeader): \(url.explain(error))")
-        }
-    }
-
-    private func receive(_ request: HTTPClientRequest, into incoming: IncomingBackup, _ progress: ProgressReport)
-        async throws -> HTTPClientHeaders
-    {
-        let client = HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next(), tls: try .forClient(tls()))
-        return try await client.withResponse(to: request) { head, body in
-            guard head.status == 200 else {
-                var reason: [UInt8] = []
-                for try await chunk in body where reason.count < 4096 { reason += chunk }
-                let advice =
-                    switch head.status {
-                    case 401: "; give a root's name and password with --user or ETCDCTL_USER"
-                    case 404: "; if this server is etcd, use etclitectl snapshot save"
-                    default: ""
-                    }
-                throw StorageError.failed(
-                    "\(request.url.hostHeader): the server returned \(head.status) \(head.reason): \(String(decoding: reason, as: UTF8.self))\(advice)"
-                )
-            }
-            let expected = head.headers["Content-Length"].flatMap { UInt64($0) }
-            var received: UInt64 = 0
-            for try await chunk in body {
-                try chunk.withUnsafeBytes(incoming.append)
-                received += UInt64(chunk.count)
-                progress("bytes received", received, expected)
-            }
-            return head.headers
-        }
     }
 }

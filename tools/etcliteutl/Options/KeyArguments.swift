@@ -32,6 +32,10 @@ extension HistoryCommand: TakesKeys {
 }
 
 extension DiffCommand: TakesKeys {
+    var keyArguments: [String?] { get throws { [try operands.prefix] } }
+}
+
+extension DumpCommand: TakesKeys {
     var keyArguments: [String?] { get throws { [try target.argument(prefix)] } }
 }
 

@@ -3,16 +3,47 @@ import FoundationEssentials
 import History
 import InspectCtl
 import Presentation
+import StorageFiles
 
-/// The arguments that select a data directory, a backup or an archive, and the store to read.
-struct KeySource: ParsableArguments {
-    @Argument(help: "A data directory, a backup file or an archive.")
+/// The arguments that select a data directory, a backup, a snapshot of etcd or an archive.
+struct SourceOptions: ParsableArguments {
+    @Argument(
+        help: "A data directory, a backup, a snapshot of etcd, or an archive in a directory or a remote of rclone.")
     var source: String?
 
     @Option(
         help: ArgumentHelp(
             "Read this remote of rclone, such as s3:backups/prod, and give no <source>.", valueName: "remote"))
     var archiveRemote: String?
+
+    @Option(help: ArgumentHelp("The timeline to read, if the archive has several.", valueName: "id"))
+    var timeline: String?
+
+    func validate() throws {
+        try RemoteOptions.check(archiveRemote)
+        guard source != nil || archiveRemote != nil else {
+            throw ValidationError("Missing expected argument '<source>'")
+        }
+    }
+
+    /// The arguments that follow the source, without the missing ones. With `--archive-remote`, the first has taken the
+    /// source's place.
+    func arguments(_ later: String?...) throws -> [String] {
+        let given: [String] = ((archiveRemote == nil ? [] : [source]) + later).compactMap { $0 }
+        guard given.count <= later.count else { throw ValidationError("give either a source or --archive-remote") }
+        return given
+    }
+
+    func files(space: KeySpace? = nil, progress: ProgressReport? = nil) -> FileSource {
+        FileSource(
+            archiveRemote ?? source ?? "", isRemote: archiveRemote != nil, timeline: timeline, space: space,
+            progress: progress, errorLine: Output.standardError)
+    }
+}
+
+/// A source, and the store to read in it.
+struct KeySource: ParsableArguments {
+    @OptionGroup var location: SourceOptions
 
     @Flag(name: .customLong("v2"), help: "Use the v2 keys, where a prefix names a directory.")
     var isV2 = false
@@ -23,25 +54,14 @@ struct KeySource: ParsableArguments {
             "Use the v3 keys (the default, unless only v2 keys match). Binary keys are printed and entered as X'00FF'.")
     var isV3 = false
 
-    @Option(help: ArgumentHelp("The timeline to read, if the archive has several.", valueName: "id"))
-    var timeline: String?
-
     func validate() throws {
         if isV2, isV3 { throw ValidationError("give either --v2 or --v3") }
-        try RemoteOptions.check(archiveRemote)
-        guard source != nil || archiveRemote != nil else {
-            throw ValidationError("Missing expected argument '<source>'")
-        }
     }
 
-    /// The argument that follows the source. With `--archive-remote`, it has taken the source's place.
+    /// The argument that follows the source.
     ///
     /// - Parameter second: The second positional argument.
-    func argument(_ second: String?) throws -> String? {
-        guard archiveRemote != nil else { return second }
-        guard second == nil else { throw ValidationError("give either a source or --archive-remote") }
-        return source
-    }
+    func argument(_ second: String?) throws -> String? { try location.arguments(second).first }
 
     /// Like `argument`, for a command that needs one.
     func key(_ second: String?) throws -> String {
@@ -49,11 +69,10 @@ struct KeySource: ParsableArguments {
         return key
     }
 
+    var space: KeySpace? { isV2 ? .v2 : isV3 ? .v3 : nil }
+
     func files(_ common: CommonOptions) -> FileSource {
-        FileSource(
-            archiveRemote ?? source ?? "", isRemote: archiveRemote != nil, timeline: timeline,
-            space: isV2 ? .v2 : isV3 ? .v3 : nil, progress: common.progressReporter(),
-            errorLine: Output.standardError)
+        location.files(space: space, progress: common.progressReporter())
     }
 
     func query(_ name: String?, isPrefix: Bool = true, _ common: CommonOptions) -> KeyQuery {

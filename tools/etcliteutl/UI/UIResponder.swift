@@ -2,6 +2,7 @@ import GoCompat
 import HTTPTransport
 import History
 import HistoryStore
+import InspectCtl
 import Kubernetes
 import NIOCore
 import Presentation
@@ -83,8 +84,8 @@ final class UIResponder: HTTPResponder {
 
     private func openView() throws(StorageError) -> StoreView {
         if let keptView { return keptView }
-        let known = catalog.take() ?? SegmentCatalog(directory: DataDirectory(path: source.path).history)
-        let view = try StoreView(source.path, timeline: source.timeline, catalog: known)
+        let known = catalog.take() ?? SegmentCatalog(directory: DataDirectory(path: source.files.path).history)
+        let view = try source.files.view(catalog: known)
         catalog = known
         if view.kind != .directory { keptView = view }
         return view

@@ -2,6 +2,7 @@ import FoundationEssentials
 import GoCompat
 import History
 import HistoryStore
+import InspectCtl
 import Kubernetes
 import MVCC
 import OperatorText
@@ -37,8 +38,7 @@ struct UIQuery {
 
 /// The arguments of `etcliteutl ui`.
 struct UISource {
-    let path: String
-    let timeline: String?
+    let files: FileSource
     let layout: ObjectLayout
 }
 

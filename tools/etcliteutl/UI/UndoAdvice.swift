@@ -1,6 +1,7 @@
 import FoundationEssentials
 import GoCompat
 import History
+import InspectCtl
 import Kubernetes
 import MVCC
 import OperatorText
@@ -161,9 +162,10 @@ struct UndoAdvice {
         if scope.space == .v3, needsSource {
             words += [
                 "--source",
-                view.path.hasPrefix("/") ? view.path : FileManager.default.currentDirectoryPath + "/" + view.path,
+                view.path.hasPrefix("/") || source.files.isRemote
+                    ? view.path : FileManager.default.currentDirectoryPath + "/" + view.path,
             ]
-            if let timeline = source.timeline { words += ["--timeline", timeline] }
+            if let timeline = source.files.timeline { words += ["--timeline", timeline] }
         }
         if scope.space == .v3, source.layout.prefix != ObjectKey.defaultPrefix {
             words += ["--etcd-prefix", source.layout.prefix]

@@ -150,7 +150,10 @@ package func runControlClient(
         http: HTTPClient(eventLoop: loop),
         exitOnInterrupt: { signal(SIGINT) { _ in _exit(0) } }, waitForInterrupt: Interrupt.wait)
     // As a comment of `sh`, because `kubectl exec -it` may merge the line into a script that the command prints.
-    ProgressLog.send { [console = context.console] in console.errorLine("# " + SafeText.printable($0)) }
+    ProgressLog.send { [console = context.console] in
+        if !ProgressPrinter.isShown { console.errorLine("# " + SafeText.printable($0)) }
+    }
+    ByteProgress.send(to: ProgressPrinter.follow)
     defer { ProgressPrinter.stop() }
     return await CommandLineRunner(context: context, isEtcdutl: asEtcdutl).run(arguments)
 }

@@ -1,4 +1,3 @@
-import EtcdFormats
 import History
 import HistoryStore
 import OperatorText
@@ -6,24 +5,28 @@ import Presentation
 import Recovery
 import StorageFiles
 
-/// A data directory, a backup or an archive on a command line: `--source` of `etclitectl`, or the first argument of
-/// `etcliteutl`.
-package struct FileSource {
-    let path: String
+/// A data directory, a backup, a snapshot of etcd or an archive on a command line: `--source` of `etclitectl`, or the
+/// first argument of `etcliteutl`.
+package final class FileSource {
+    package let path: String
     /// Shared by all views, so that a remote is listed once, and no file is fetched twice.
     let archive: ArchiveSource
-    let timeline: String?
+    package let timeline: String?
     /// Nil chooses the store that has matching keys.
     let space: KeySpace?
     let progress: ProgressReport?
     private let errorLine: (String) -> Void
+    /// A comparison may ask again for the other store, and a backup should be verified only once.
+    private var listed: (moment: Moment?, view: StoreView)?
+    private var notes: Set<String> = []
 
-    /// - Parameter isRemote: Whether `path` is a remote of rclone.
+    /// - Parameter isRemote: Whether `path` is a remote of rclone even if a file has that name.
     package init(
         _ path: String, isRemote: Bool = false, timeline: String?, space: KeySpace?, progress: ProgressReport? = nil,
         errorLine: @escaping (String) -> Void
     ) {
         self.path = path
+        let isRemote: Bool = isRemote || Rclone.problem(withRemote: path) == nil && FileOperations.isAbsent(path)
         archive = ArchiveSource(isRemote ? Rclone(path, isInteractive: true) : nil)
         self.timeline = timeline
         self.space = space
@@ -31,14 +34,28 @@ package struct FileSource {
         self.errorLine = errorLine
     }
 
-    func note(_ text: String) { errorLine("note: " + SafeText.printable(text)) }
+    /// Whether `path` names a local source, as far as a glance shows.
+    package static func exists(_ path: String) -> Bool {
+        SavedState.kind(of: path) != nil || FileOperations.exists(DataDirectory(path: path).log) || Archive(path) != nil
+    }
+
+    package var isRemote: Bool { archive.isRemote }
+
+    /// Opens all files as they are now, for a reader that lasts.
+    package func view(catalog: SegmentCatalog) throws(StorageError) -> StoreView {
+        let source: ArchiveSource = ArchiveSource(isRemote ? Rclone(path, isInteractive: true) : nil)
+        return try StoreView(path, source: source, timeline: timeline, catalog: catalog)
+    }
+
+    var isArchive: Bool {
+        isRemote || !FileOperations.exists(DataDirectory(path: path).member) && Archive(path) != nil
+    }
+
+    /// Prints each text once, however often the files are opened.
+    func note(_ text: String) { if notes.insert(text).inserted { errorLine("note: " + SafeText.printable(text)) } }
 
     /// Opens the files, and reports what a result will omit.
     func open(_ scope: StoreView.Scope) throws -> StoreView {
-        guard !SnapshotSummary.isEtcdSnapshot(path) else {
-            throw StorageError.rejected(
-                "\(path) is a snapshot of etcd; convert it with `etcliteutl restore` and then `etcliteutl backup`")
-        }
         let view = try StoreView(path, source: archive, timeline: timeline, scope: scope, progress: progress)
         let excluded = space == .v2 ? [] : view.excludedPrefixes.map { SafeText.escaped($0) }
         view.notices.forEach(note)
@@ -55,20 +72,26 @@ package struct FileSource {
     package func read(_ name: KeyArgument, at moment: Moment?, _ body: (StoreView, KeySelection, UInt64) throws -> Void)
         throws
     {
-        let view = try open(.keys(at: moment))
-        let reported = view.notices
-        let space = chooseStore { view.matches(name.keys(in: $0), at: moment) }
-        try body(view, name.keys(in: space), view.index(at: moment, in: space))
-        for notice in view.notices where !reported.contains(notice) { note(notice) }
+        let listing: FileListing = try listing(of: name, at: moment)
+        try body(listing.view, listing.keys, listing.index)
+        listing.view.notices.forEach(note)
+    }
+
+    /// - Parameter space: The store of the other side of a comparison.
+    func listing(of name: KeyArgument, at moment: Moment?, in space: KeySpace? = nil) throws -> FileListing {
+        try SavedState.requireState(at: moment ?? .latest, in: path)
+        let view: StoreView = try listed.flatMap { $0.moment == moment ? $0.view : nil } ?? open(.keys(at: moment))
+        listed = (moment, view)
+        let chosen: KeySpace = space ?? chooseStore { view.matches(name.keys(in: $0), at: moment) }
+        return try FileListing(name.keys(in: chosen), at: view.index(at: moment, in: chosen), in: view, of: self)
     }
 
     /// Opens the changes between two moments, in the store of the named keys.
     func history(of name: KeyArgument, from start: Moment?, to end: Moment?) throws -> FileHistory {
-        let view = try open(.changes(from: start, to: end))
-        guard view.kind != .backup else {
-            throw StorageError.rejected(
-                "\(path) is a backup, which has no history; name a data directory or an archive")
+        if let kind = SavedState.kind(of: path) {
+            throw StorageError.rejected("\(path) is \(kind), which has no history; name a data directory or an archive")
         }
+        let view = try open(.changes(from: start, to: end))
         return try FileHistory(view, of: self, space: chooseStore { view.mentions(name.keys(in: $0)) })
     }
 

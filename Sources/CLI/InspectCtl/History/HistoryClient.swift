@@ -35,6 +35,7 @@ final class HistoryClient: HistorySource {
     private let console: Console
     /// Whether the next page of changes is the first of a listing that names no start.
     private var skipsHidden: Bool = false
+    private var hasNotedHorizon: Bool = false
     /// The nanoseconds by which the cluster's time of day is at most ahead of this host's; 0 unless they certainly
     /// differ.
     private var clockDifference: Int128 = 0
@@ -146,7 +147,8 @@ final class HistoryClient: HistorySource {
 
     func listFromEarliest() {
         skipsHidden = true
-        guard members.contains(where: { $0.status.isConfined == true }) else { return }
+        guard !hasNotedHorizon, members.contains(where: { $0.status.isConfined == true }) else { return }
+        hasNotedHorizon = true
         note("this user may not see the earlier history; a user who has the role root may")
     }
 
@@ -297,7 +299,7 @@ final class HistoryClient: HistorySource {
         return page
     }
 
-    private static func malformedPage(from endpoint: V3.Endpoint) -> CommandError {
+    static func malformedPage(from endpoint: V3.Endpoint) -> CommandError {
         CommandError(v3: "\(endpoint.text) returned a malformed page; use another endpoint")
     }
 

@@ -135,7 +135,7 @@ extension V3.Invocation {
     static let sourceFlags = [
         Flag(
             "source", kind: .string(),
-            usage: "read the past from this data directory, backup or archive instead of the cluster"),
+            usage: "read the past from this data directory, backup, snapshot of etcd or archive"),
         Flag("archive-remote", kind: .string(), usage: "like --source, for a remote of rclone such as s3:backups/prod"),
         Flag("timeline", kind: .string(), usage: "the timeline to read, if the archive in --source has several"),
         InspectCommands.progressFlag,
@@ -150,21 +150,23 @@ extension V3.Invocation {
         }
         guard given.count == 1 else { throw CommandError(usage: "give either --source or --archive-remote") }
         let path = flags.string(flag)
-        let problem = Rclone.problem(withRemote: path)
-        if flag != "source", let problem { throw CommandError(usage: problem) }
+        if flag != "source", let problem = Rclone.problem(withRemote: path) { throw CommandError(usage: problem) }
         return FileSource(
-            path, isRemote: flag != "source" || problem == nil && FileOperations.isAbsent(path),
+            path, isRemote: flag != "source",
             timeline: flags.given.contains("timeline") ? flags.string("timeline") : nil,
             space: KeySpace.allCases.first { flags.bool($0.name) }, progress: ProgressPrinter.report,
             errorLine: console.errorLine)
     }
 
     /// Opens the v3 keys of `--source` for `revert` or `kube`; nil without that flag.
-    func fileHistory(scope: StoreView.Scope) throws -> FileHistory? {
+    ///
+    /// - Parameter moment: A state that the command needs.
+    func fileHistory(scope: StoreView.Scope, needing moment: Moment? = nil) throws -> FileHistory? {
         guard let source = try fileSource() else { return nil }
         guard keySpace == .v3 else {
-            throw CommandError(usage: "revert --source is for v3 keys; read v2 keys with `etcliteutl get`")
+            throw CommandError(usage: "revert --source is for v3 keys; copy v2 keys with `dump` and `load`")
         }
+        try SavedState.requireState(at: moment ?? .latest, in: source.path)
         return try FileHistory(source.open(scope), of: source, space: .v3)
     }
 

@@ -111,7 +111,7 @@ struct InspectClient: Sendable {
         case 200, 404, 405:
             let v2 = path.hasPrefix(Inspect.pathPrefix + "v2/") ? " that has --enable-v2 on" : ""
             return Inspect.Failure(
-                .unavailable,
+                .unsupported,
                 "the server does not support this command, so it is probably etcd; name an etclite member\(v2)"
                     + (path.hasPrefix(Inspect.pathPrefix + "v3/") ? ", or read a recording with --source" : "")
             )
@@ -129,18 +129,36 @@ struct InspectClient: Sendable {
     func callAny<Response: Decodable>(_ path: String, _ request: Inspect.Request = .init()) async throws(CommandError)
         -> (response: Response, endpoint: V3.Endpoint)
     {
-        var problems: [String] = []
+        do { return try await firstResponse(path, request) } catch { throw CommandError(v3: error.message) }
+    }
+
+    /// Like `callAny`, but returns nil if the servers that respond lack the route.
+    func callAnyIfSupported<Response: Decodable>(_ path: String, _ request: Inspect.Request) async throws(CommandError)
+        -> (response: Response, endpoint: V3.Endpoint)?
+    {
+        do { return try await firstResponse(path, request) } catch {
+            guard error.reason == .unsupported else { throw CommandError(v3: error.message) }
+            return nil
+        }
+    }
+
+    private func firstResponse<Response: Decodable>(_ path: String, _ request: Inspect.Request)
+        async throws(Inspect.Failure) -> (response: Response, endpoint: V3.Endpoint)
+    {
+        var problems: [Inspect.Failure] = []
         let endpoints = await v3.endpointsByLiveness()
         for endpoint in endpoints {
             let timeout = endpoint == endpoints.last ? nil : memberTimeout
             do throws(Inspect.Failure) {
                 return (try await call(path, request, at: endpoint, timeout: timeout), endpoint)
             } catch {
-                guard error.reason != .denied, error.reason != .invalid else { throw CommandError(v3: error.message) }
-                problems.append(error.message)
+                guard error.reason != .denied, error.reason != .invalid else { throw error }
+                problems.append(error)
             }
         }
-        throw CommandError(v3: problems.joined(separator: "\n"))
+        throw Inspect.Failure(
+            problems.contains { $0.reason == .unsupported } ? .unsupported : .unavailable,
+            problems.map(\.message).joined(separator: "\n"))
     }
 
     /// Calls the endpoints concurrently. The results are in the same order.

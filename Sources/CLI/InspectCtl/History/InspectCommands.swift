@@ -8,7 +8,8 @@ import Presentation
 /// See "Who changed what" in docs/history.md.
 package enum InspectCommands {
     package static let commands = [
-        history, diff, RevertCommand.command, KubeCommands.command, ForgetCommand.command, usage, top,
+        history, diff, RevertCommand.command, dump, LoadCommand.command, KubeCommands.command, ForgetCommand.command,
+        usage, top,
         StatusCommand.command, UpgradeCommands.command,
     ]
 
@@ -39,6 +40,7 @@ package enum InspectCommands {
             Flag("since", kind: .string(), usage: "show the changes after <when>, instead of all that are retained"),
             Flag("until", kind: .string(), usage: "show the changes up to <when>"),
             Flag("limit", kind: .int, usage: "stop after this many changes; 0 shows all"),
+            Flag("last", kind: .int, usage: "show only this many of the newest changes"),
             Flag("brief", kind: .bool, usage: "print one line for each change, without the values"),
             Flag("action", kind: .strings, usage: "show only these actions, such as put or delete,expire"),
             Flag(
@@ -49,25 +51,52 @@ package enum InspectCommands {
         ] + storeFlags, action: .v3(printHistory))
 
     private static let diff = Command(
-        name: "diff", usage: "Shows the keys that differ between two points in time",
-        argumentsUsage: "[options] [prefix] --from <when>",
+        name: "diff",
+        usage: "Shows the keys that differ between two points in time, or between --source and the cluster",
+        argumentsUsage: "[options] [prefix] (--from <when> | --source <path>)",
         description: """
             Prints the keys that were added, changed or deleted, in byte order. With -w json, one object per line.
 
+            With --source and no --from, the source is the earlier state and the cluster, which may be etcd, the later one.
+            To compare two sources, use `etcliteutl diff`.
+
             <when> is \(Moment.syntax).
             """,
-        examples: ["/config/ --from '10m ago'", "--from @100 --to @200"],
+        examples: ["/config/ --from '10m ago'", "--from @100 --to @200", "/config/ --source backup.db --brief"],
         flags: [
-            Flag("from", kind: .string(), usage: "the earlier point in time (required)"),
+            Flag("from", kind: .string(), usage: "the earlier point in time"),
+            Flag("brief", kind: .bool, usage: "print one line for each key, without the values"),
+            Flag("exit-code", kind: .bool, usage: "exit with 1 if there are differences, and with 2 after an error"),
             Flag("to", kind: .string(), usage: "the later point in time, instead of the present"),
             Flag("prefix", kind: .bool, usage: "compare the keys with this prefix (the default)"),
         ] + storeFlags, action: .v3(printDifferences))
+
+    private static let dump: Command = Command(
+        name: "dump", usage: "Writes the keys with a prefix as text, for load, or as a table of SQLite",
+        argumentsUsage: "[options] [prefix]",
+        description: """
+            Prints the keys of one revision in byte order, as one JSON object per line. The cluster may be etcd. Kubernetes
+            Secrets are not hidden. `etclitectl load` writes such a file to a cluster.
+
+            <when> is \(Moment.syntax).
+            """,
+        examples: [
+            "/config/ > config.jsonl", "/config/ --source backup.db > config.jsonl",
+            "/registry/ --at '1h ago' --into cluster.db",
+        ],
+        flags: [
+            Flag("at", kind: .string(), usage: "dump the keys as they were at <when>"),
+            Flag(
+                "into", kind: .string(),
+                usage: "write a new SQLite file with the table keys, in which Kubernetes objects are JSON"),
+            Flag("prefix", kind: .bool, usage: "dump the keys with this prefix (the default)"),
+        ] + storeFlags, action: .v3(writeDump))
 
     private static let usage = Command(
         name: "du", usage: "Shows the keys and bytes below a prefix, largest group first",
         argumentsUsage: "[options] [prefix]",
         description: """
-            Counts the bytes of the keys and their values, without earlier revisions.
+            Counts the bytes of the keys and their values, and those of the old revisions that a compaction would remove.
 
             <when> is \(Moment.syntax).
             """,
@@ -99,6 +128,8 @@ package enum InspectCommands {
             throw CommandError(usage: "history needs a key, and a --limit that is not negative")
         }
         let flags = invocation.flags
+        let last: Int? = flags.given.contains("last") ? try invocation.positive("last") : nil
+        guard last == nil || flags.int("limit") == 0 else { throw CommandError(usage: "give either --limit or --last") }
         let filter: ChangeFilter
         do {
             filter = try ChangeFilter(
@@ -108,15 +139,36 @@ package enum InspectCommands {
         }
         try await query(invocation, isPrefix: flags.bool("prefix")).printHistory(
             since: invocation.moment("since"), until: invocation.moment("until"), filter: filter,
-            limit: Int(clamping: flags.int("limit")), isBrief: flags.bool("brief"),
+            limit: Int(clamping: flags.int("limit")), last: last, isBrief: flags.bool("brief"),
             into: flags.given.contains("into") ? flags.string("into") : nil)
     }
 
     @Sendable private static func printDifferences(_ invocation: V3.Invocation) async throws {
-        guard let from = try invocation.moment("from") else {
-            throw CommandError(usage: "diff needs --from, such as --from '10m ago'")
+        let from: Moment? = try invocation.moment("from")
+        let to: Moment? = try invocation.moment("to")
+        let query: KeyQuery = try query(invocation)
+        let isBrief: Bool = invocation.flags.bool("brief")
+        if from == nil {
+            guard case .files = query.source, to == nil else {
+                throw CommandError(
+                    usage: "diff needs --from, such as --from '10m ago', or a --source to compare with the cluster")
+            }
         }
-        try await query(invocation).printDifferences(from: from, to: invocation.moment("to"))
+        let differs: Bool
+        do {
+            differs =
+                if let from { try await query.printDifferences(from: from, to: to, isBrief: isBrief) } else {
+                    try await query.printDifferences(from: nil, with: .cluster(invocation), at: nil, isBrief: isBrief)
+                }
+        } catch  where invocation.flags.bool("exit-code") { throw CommandError(v3: reason(for: error), status: 2) }
+        if differs, invocation.flags.bool("exit-code") { throw CommandError(text: "", status: 1) }
+    }
+
+    @Sendable private static func writeDump(_ invocation: V3.Invocation) async throws {
+        try await query(invocation).dump(
+            at: invocation.moment("at"),
+            into: invocation.flags.given.contains("into") ? invocation.flags.string("into") : nil,
+            write: invocation.console.write)
     }
 
     @Sendable private static func printUsage(_ invocation: V3.Invocation) async throws {

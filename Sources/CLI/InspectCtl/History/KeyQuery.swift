@@ -8,21 +8,22 @@ import ProcessSupport
 import Recovery
 import StorageFiles
 
-/// `history`, `diff` and `du` of both `etclitectl` and `etcliteutl`, which only parse the flags.
+/// `history`, `diff`, `du` and `dump` of both `etclitectl` and `etcliteutl`, which only parse the flags.
 package struct KeyQuery {
     package enum Source {
         case cluster(V3.Invocation)
         case files(FileSource)
+
+        var isCluster: Bool { if case .cluster = self { true } else { false } }
     }
 
-    /// Large, because each page scans the segments that have no key index yet. A server has a lower limit of its own.
-    private static let differencesPerPage = 20_000
+    private static let notableOldBytes: Int64 = 1_000_000
 
-    private let name: KeyArgument
-    private let source: Source
-    private let isJSON: Bool
-    private let line: (String) -> Void
-    private let errorLine: (String) -> Void
+    let name: KeyArgument
+    let source: Source
+    let isJSON: Bool
+    let line: (String) -> Void
+    let errorLine: (String) -> Void
 
     package init(
         _ name: KeyArgument, in source: Source, isJSON: Bool, line: @escaping (String) -> Void,
@@ -39,13 +40,16 @@ package struct KeyQuery {
     ///
     /// - Parameters:
     ///   - limit: 0 for all changes.
+    ///   - last: The number of the newest changes to print; nil for all.
     ///   - path: A new SQLite file, which gets the changes instead of standard output.
     package func printHistory(
-        since: Moment?, until: Moment?, filter: ChangeFilter, limit: Int, isBrief: Bool, into path: String? = nil
+        since: Moment?, until: Moment?, filter: ChangeFilter, limit: Int, last: Int?, isBrief: Bool,
+        into path: String? = nil
     ) async throws {
-        if path == "" || path == "-" { throw StorageError.rejected("--into needs the name of a new file") }
         if path != nil, isBrief { throw StorageError.rejected("--into always writes the values; omit --brief") }
-        let export = try path.map(HistoryExport.init)
+        let export = try path.map(TableExport.history)
+        var since: Moment? = since
+        if let last, since == nil { since = try await archiveStart(ofLast: last, matching: filter, until: until) }
         let history = try await openHistory(from: since, to: until)
         if let since, history.isInFuture(since) { errorLine("--since is in the future; check its date and time zone.") }
         let end = if let until { try await history.index(until: until) } else { history.now.index }
@@ -57,6 +61,18 @@ package struct KeyQuery {
                 unreadableEnd = .unreadable(reason)
             } catch { if since != nil { shortfall = shortfall ?? error } }
         }
+        var skipped: Int = 0
+        if let last {
+            let search: NewestChanges = NewestChanges(
+                history, keys: name.keys(in: history.space), filter: filter, namesStart: since != nil)
+            if let start = try await search.start(ofLast: last, in: ranges) {
+                // A gap among the newest changes still matters, but one before them does not.
+                if ranges.contains(where: { $0.start <= start.after && $0.end == end }) { shortfall = nil }
+                ranges = ranges.map { (max($0.start, start.after), $0.end) }
+                skipped = start.skip
+            }
+            if since == nil { history.listFromEarliest() }
+        }
         let limit = limit == 0 ? Int.max : limit
         var count = 0
         for (start, end) in ranges where start < end && count < limit {
@@ -66,6 +82,10 @@ package struct KeyQuery {
             try await history.visitChanges(
                 of: name.keys(in: history.space), matching: filter, after: start, upTo: end, pageSize: pageSize
             ) { change in
+                guard skipped == 0 else {
+                    skipped -= 1
+                    return true
+                }
                 if let export {
                     do throws(StorageError) { try export.append(change) } catch { failure = error }
                 } else {
@@ -81,7 +101,7 @@ package struct KeyQuery {
         if let export, let path {
             try export.finish()
             let summary: JSONValue = ["file": path, "changes": count]
-            line(isJSON ? summary.line : "Wrote \(count) \(count == 1 ? "change" : "changes") to \(path).")
+            line(isJSON ? summary.line : "Wrote \(counted(count, "change")) to \(path).")
         }
         if let unreadableEnd { throw unreadableEnd }
         if let shortfall {
@@ -92,6 +112,25 @@ package struct KeyQuery {
         var text = ranges.count > 1 ? "No changes were recorded, but the history has a gap." : "No changes."
         if !filter.isEmpty { text = "No changes match the filters." }
         noteEmptyResult(text + (name.isPrefix ? "" : " For the keys below it, add --prefix."))
+    }
+
+    /// A moment before the newest changes in an archive, so that its older files need not be fetched. Nil if all are needed.
+    private func archiveStart(ofLast count: Int, matching filter: ChangeFilter, until: Moment?) async throws -> Moment?
+    {
+        guard case .files(let files) = source, files.isArchive,
+            let end = try? await files.history(of: name, from: until ?? .latest, to: until).index(
+                until: until ?? .latest)
+        else { return nil }
+        var entries: UInt64 = UInt64(count)
+        // Whatever fails here is reported by the query of the whole archive.
+        while entries < end, let history = try? files.history(of: name, from: .index(end - entries), to: until) {
+            let search: NewestChanges = NewestChanges(
+                history, keys: name.keys(in: history.space), filter: filter, namesStart: true)
+            guard let found = try? await search.count(after: end - entries, upTo: end, limit: count) else { return nil }
+            if found >= count { return .index(end - entries) }
+            entries = entries > end / 4 ? end : entries * 4
+        }
+        return nil
     }
 
     /// The ranges of log indexes to read, some of which may be empty, and the reason if they do not cover the query.
@@ -117,31 +156,6 @@ package struct KeyQuery {
         return ([(start, end)], nil)
     }
 
-    package func printDifferences(from: Moment, to: Moment?) async throws {
-        let history = try await openHistory(from: from, to: to)
-        if history.isInFuture(from) { errorLine("--from is in the future; check its date and time zone.") }
-        let start = try await history.index(since: from)
-        // Unlike `now`, this fails if corruption hides the latest changes.
-        let last = try await history.index(until: to ?? .latest)
-        // That answer may come from a member that lags.
-        let end = to == nil ? max(last, history.now.index) : last
-        guard start <= end else { throw StorageError.rejected("--from is later than --to; exchange them") }
-        var isEmpty = true
-        var compared: UInt64 = 0
-        let keys = name.keys(in: history.space)
-        try await history.visitDifferences(of: keys, after: start, upTo: end, pageSize: Self.differencesPerPage) {
-            differences in
-            compared += UInt64(differences.count)
-            ProgressPrinter.report("comparing keys", compared)
-            for difference in differences where !difference.isUnchanged {
-                line(isJSON ? difference.json.line : difference.text)
-                isEmpty = false
-            }
-        }
-        noteFiltering(history.isFiltered)
-        if isEmpty { noteEmptyResult("No differences.") }
-    }
-
     package func printUsage(at moment: Moment?, depth: Int) async throws {
         func emptyUsage(of keys: KeySelection) -> PrefixUsage {
             PrefixUsage(prefix: keys.subtree.map { $0 + [UInt8(ascii: "/")] } ?? keys.range.start, depth: depth)
@@ -150,7 +164,9 @@ package struct KeyQuery {
         case .files(let files):
             try files.read(name, at: moment) { view, keys, index in
                 print(
-                    try view.usage(of: keys, at: index, emptyUsage(of: keys), progress: files.progress), of: keys.space)
+                    try view.usage(
+                        of: keys, at: index, emptyUsage(of: keys), withOldRevisions: moment == nil,
+                        progress: files.progress), of: keys.space)
             }
         case .cluster(let invocation):
             guard moment == nil else {
@@ -182,20 +198,24 @@ package struct KeyQuery {
     private func print(_ report: UsageReport, of space: KeySpace) {
         line(isJSON ? report.json.adding(["api": space.name]).line : report.text)
         if report.total.keys == 0 { noteEmptyResult("No keys.") }
+        if !isJSON, report.total.oldBytes > max(report.total.bytes, Self.notableOldBytes) {
+            errorLine(
+                "Old revisions take most of this space. A compaction removes them: see etclitectl compaction --help.")
+        }
     }
 
-    private func openHistory(from start: Moment?, to end: Moment?) async throws -> any HistorySource {
+    func openHistory(from start: Moment?, to end: Moment?) async throws -> any HistorySource {
         switch source {
         case .cluster(let invocation): try await HistoryClient(invocation, space: invocation.keySpace)
         case .files(let files): try files.history(of: name, from: start, to: end)
         }
     }
 
-    private func noteFiltering(_ isFiltered: Bool) {
+    func noteFiltering(_ isFiltered: Bool) {
         if isFiltered { errorLine("Keys that you may not read are left out.") }
     }
 
-    private func noteEmptyResult(_ text: String) {
+    func noteEmptyResult(_ text: String) {
         guard !isJSON else { return }
         // Each API has its own users, so a cluster is asked about one store only.
         guard case .cluster(let invocation) = source, invocation.keySpace == .v3 else { return errorLine(text) }

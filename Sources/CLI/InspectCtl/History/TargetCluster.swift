@@ -2,10 +2,12 @@ import Ctl
 import EtcdProto
 import FoundationEssentials
 import History
+import MVCC
 
 /// The cluster that `revert` and `kube` write to. Only the v3 API is used, so it may be etcd.
 struct TargetCluster {
     static let deniedMessage = "etcdserver: permission denied"
+    static let compactedMessage: String = "etcdserver: mvcc: required revision has been compacted"
     /// The default of `--max-txn-ops`.
     private static let maxKeysPerTransaction = 128
     private static let maxProbes = 50_000
@@ -70,16 +72,43 @@ struct TargetCluster {
 
     /// Returns the first of the selected keys that exist, in order, and the key at which the next page starts.
     func page(of keys: KeySelection, limit: Int = 500, withValues: Bool = true) async throws
-        -> (found: [(key: [UInt8], state: KeyState)], next: [UInt8]?)
+        -> ListingPage
     {
+        var request: Etcdserverpb_RangeRequest = Self.request(for: keys, limit: limit)
+        request.keysOnly = !withValues
+        return try Self.page(try await client.call(.range, request, timeout: connection.queryTimeout), of: keys)
+    }
+
+    static func request(for keys: KeySelection, limit: Int) -> Etcdserverpb_RangeRequest {
         var request = Etcdserverpb_RangeRequest()
         request.key = Data(keys.range.start.isEmpty ? [0] : keys.range.start)
         request.rangeEnd = Data(keys.range.rangeEnd)
         request.limit = Int64(limit)
-        request.keysOnly = !withValues
-        let response = try await client.call(.range, request, timeout: connection.queryTimeout)
-        let found = response.kvs.map { (key: Array($0.key), state: Self.state($0)) }.filter { keys.contains($0.key) }
+        return request
+    }
+
+    static func page(_ response: Etcdserverpb_RangeResponse, of keys: KeySelection) throws -> ListingPage {
+        let found = response.kvs.map { (key: Array($0.key), state: state($0)) }.filter { keys.contains($0.key) }
+        guard !response.more || !found.isEmpty else {
+            throw V3.CallError.invalidResponse("the server announced more keys, but sent none")
+        }
         return (found, response.more ? found.last.map { $0.key + [0] } : nil)
+    }
+
+    /// Like `states`, for many keys of which few may exist. Listing the names between them saves a read for each.
+    ///
+    /// - Parameter keys: In byte order.
+    func states(ofSorted keys: [[UInt8]]) async throws -> [[UInt8]: KeyState] {
+        guard let first = keys.first, let last = keys.last else { return [:] }
+        let names: ListingPage
+        do {
+            let span: KeySelection = KeySelection(.v3, KeyRange(first, .before(last + [0])))
+            names = try await page(of: span, limit: keys.count, withValues: false)
+        } catch V3.CallError.rejected(_, Self.deniedMessage) { return try await states(of: keys) }
+        let existing: Set<[UInt8]> = Set(names.found.map(\.key))
+        return try await states(
+            of: keys.filter { key in existing.contains(key) || names.next.map { key.compareBytes(to: $0) >= 0 } ?? false
+            })
     }
 
     /// Visits the selected keys that exist, in order. The pages may be of different revisions.

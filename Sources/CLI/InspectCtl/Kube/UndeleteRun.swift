@@ -215,7 +215,7 @@ final class UndeleteRun {
         try await writer.finish { outcomes.append($0) }
         state.ownRevisions.formUnion(writer.revisions)
         for step in outcomes where ![.written, .alreadyReverted, .conflict].contains(step.status) {
-            console.errorLine(step.text)
+            console.errorLine(step.text(.revert))
             if let key = ObjectKey(step.key, prefix: prefix) { confirmed.remove(key) }
         }
         return outcomes.filter { $0.status == .written }.compactMap { ObjectKey($0.key, prefix: prefix) }

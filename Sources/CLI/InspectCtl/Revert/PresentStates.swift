@@ -38,7 +38,7 @@ struct PresentStates {
     private func states(of keys: [[UInt8]]) async throws -> ([[UInt8]: KeyState], revision: Int64) {
         do {
             return (try await cluster.states(of: keys, at: revision), revision)
-        } catch V3.CallError.rejected(_, "etcdserver: mvcc: required revision has been compacted") {
+        } catch V3.CallError.rejected(_, TargetCluster.compactedMessage) {
             return (try await cluster.states(of: keys), try await cluster.revision())
         }
     }

@@ -74,13 +74,7 @@ final class RevertCommand {
             }
             try await command.run { V3RevertWriter(cluster, restoresExpired: command.pass.options.restoresExpired) }
         case .v2:
-            let options = try GlobalOptions(
-                FlagParser(flags: GlobalOptions.flags).parse(["--timeout", "0s"]), environment: [:])
-            let client = ClusterClient(
-                endpoints: connection.v3.endpoints.map(\.url), http: connection.v3.http.keepingConnection(),
-                options: options,
-                console: invocation.console, authorization: connection.authorization)
-            var writer = V2RevertWriter(client, timeout: connection.queryTimeout) { command.pass.source.ttlNow }
+            var writer = try V2RevertWriter(connection, console: invocation.console) { command.pass.source.ttlNow }
             if !command.flags.bool("dry-run") { try await writer.requireAPI() }
             try await command.requireMatch { try await writer.exists($0.range.start) }
             try await command.run { writer }
@@ -97,7 +91,7 @@ final class RevertCommand {
         let to = try invocation.moment("to")
         let until = try invocation.moment("until")
         let forceUntil = try invocation.moment("force-until")
-        let files = try invocation.fileHistory(scope: .changes(from: to ?? .latest, to: nil))
+        let files = try invocation.fileHistory(scope: .changes(from: to ?? .latest, to: nil), needing: to)
         let backup = files?.isBackup == true ? files : nil
         guard let to = try backup.map({ Moment.index(try $0.position(at: to ?? .latest).index) }) ?? to else {
             throw CommandError(usage: "revert needs --to, such as --to '10m ago'")
@@ -209,8 +203,9 @@ final class RevertCommand {
                 throw CommandError(lines: "\nNothing was written. To revert, answer y or add --yes.")
             }
         }
-        ProgressPrinter.report("saving the old values")
-        let saved = if let plan { plan } else { try await RevertPlan.save(pass.source, to: to, until: until) }
+        ProgressPrinter.report("saving the old values", 0, total)
+        let saved =
+            if let plan { plan } else { try await RevertPlan.save(pass.source, to: to, until: until, keys: total) }
         plan = saved
         history.pause()
         console.errorLine("If this is interrupted, finish it with the same credentials and: \(resumeCommand)")
@@ -223,7 +218,7 @@ final class RevertCommand {
                 try await pass.write(saved, &writer, report: report)
                 let writes =
                     history.space == .v3 && writer.revisions.count > 0
-                    ? " (\(Self.count(writer.revisions.count, "transaction")))" : ""
+                    ? " (\(counted(writer.revisions.count, "transaction")))" : ""
                 console.line("Done: \(report.summary)\(writes).")
                 await printUndoCommands(for: writer.revisions, changingLocks: report.needsForceToUndo)
             }
@@ -236,11 +231,7 @@ final class RevertCommand {
 
     private func printUndoCommands(for revisions: [Int64], changingLocks: Bool) async {
         guard pass.source.liveHistory != nil else {
-            if let first = revisions.first, let last = revisions.last {
-                console.line(
-                    first == last
-                        ? "It wrote revision \(first)." : "Its writes lie in the revisions \(first) to \(last).")
-            }
+            if let text = RevertReport.text(ofRevisions: revisions) { console.line(text) }
             return
         }
         guard let ranges = try? await pass.source.undoRanges(of: revisions) else {
@@ -306,41 +297,23 @@ final class RevertCommand {
             "api": history.space.name, "to": to, "until": until, "dryRun": flags.bool("dry-run"),
             "command": resumeCommand,
         ]
-        console.out(head.line.dropLast() + #","keys":["#)
-        var isFinished = false
-        defer {
-            console.line(
-                #"],"counts":\#(report.json.line),"filtered":\#(history.isFiltered),"finished":\#(isFinished)}"#)
-        }
-        try await body(report)
-        isFinished = true
+        try await report.printObject(head, tail: { ["filtered": history.isFiltered] }, body)
     }
 
     private func requireComplete(_ report: RevertReport) throws(CommandError) {
-        if report[.tooLarge] > 0 {
-            throw CommandError(
-                v3:
-                    "\(Self.count(report[.tooLarge], "key")) did not fit in a request; raise --max-request-bytes on the members, "
-                    + "then run: \(resumeCommand)")
-        }
+        try report.requireNoneTooLarge(resumeCommand: resumeCommand)
         guard report[.conflict] > 0 else { return }
         let force = commandLine(given("v2", "exact", "restore-expired") + ["--force"])
         let hint =
             pass.source.present == nil
             ? "`etclitectl history` shows the later changes." : "The cluster differs from the source there."
         throw CommandError(
-            v3: "\(Self.count(report[.conflict], "conflict")) left alone. \(hint) "
+            v3: "\(counted(report[.conflict], "conflict")) left alone. \(hint) "
                 + "To preview overwriting them, run: \(force)")
     }
 
     private func interruption(_ error: any Error, after report: RevertReport) -> CommandError {
-        let reason =
-            (error as? HistoryError)?.message ?? (error as? CommandError)?.text.replacing("Error: ", with: "")
-            ?? "\(error)"
-        return CommandError(
-            v3: "\(reason.split(separator: "\n").joined(separator: "; "))\nThe revert stopped after "
-                + "\(Self.count(report[.written], "key")); a request that timed out may have been applied too. "
-                + "Remove the cause, then finish it with: \(resumeCommand)")
+        report.interruption(by: error, resumeCommand: resumeCommand)
     }
 
     /// The command with log indexes for all moments, so that a later run undoes the same changes and no others.
@@ -369,6 +342,4 @@ final class RevertCommand {
         let key = KeyFormat.format(KeyFormat.parse(flags.arguments[0]))
         return (words + (key.hasPrefix("-") ? ["--", key] : [key])).map(SafeText.shellQuoted).joined(separator: " ")
     }
-
-    private static func count(_ number: Int, _ noun: String) -> String { "\(number) \(noun)\(number == 1 ? "" : "s")" }
 }

@@ -3,6 +3,7 @@ import FoundationEssentials
 import Glibc
 import History
 import InspectProto
+import ProcessSupport
 import StorageFiles
 
 /// A private file with all that a revert needs from the history, including the old values.
@@ -73,14 +74,25 @@ final class RevertPlan {
     deinit { fclose(file) }
 
     /// Saves the plan in `$TMPDIR`, or else in `/var/tmp`, which survives a reboot.
-    static func save(_ source: RevertSource, to: HistoryPosition, until: HistoryPosition) async throws -> RevertPlan {
+    ///
+    /// - Parameter keys: The expected number, for the progress.
+    static func save(_ source: RevertSource, to: HistoryPosition, until: HistoryPosition, keys: UInt64?) async throws
+        -> RevertPlan
+    {
         let lost = try await source.lostDirectories()
         let header = Header(
             subject: source.subject, to: to, until: until,
             index: source.history.now.index,
             expirations: Dictionary(uniqueKeysWithValues: lost.expirations.map { (Data($0), $1) }),
             hasAllDirectories: lost.isComplete)
-        return try await save(header) { write in try await source.visitPages { try write($0) } }
+        var count: UInt64 = 0
+        return try await save(header) { write in
+            try await source.visitPages { page in
+                try write(page)
+                count += UInt64(page.undone.count)
+                ProgressPrinter.report("saving the old values", count, keys)
+            }
+        }
     }
 
     static func save(_ header: Header, pages: (_ write: (RevertPage) throws -> Void) async throws -> Void) async throws

@@ -1,4 +1,5 @@
 import Ctl
+import GoCompat
 import HTTPTransport
 
 /// Reverts v2 nodes one at a time, since v2 has no transactions. Files are guarded by `prevIndex` or `prevExist=false`.
@@ -9,15 +10,23 @@ struct V2RevertWriter: RevertWriter {
     /// Key not found, compare failed, not a file, not a directory, key exists, directory not empty.
     private static let conflictCodes: Set = [100, 101, 102, 104, 105, 108]
 
+    /// A key that need not exist.
+    static let probe: [UInt8] = Array("/_etclite-revert".utf8)
+
     private var client: ClusterClient
     private let timeout: Duration
     /// The cluster's TTL clock in nanoseconds.
     private let now: () -> Int64
     private(set) var revisions: [Int64] = []
 
-    init(_ client: ClusterClient, timeout: Duration, now: @escaping () -> Int64) {
-        self.client = client
-        self.timeout = timeout
+    init(_ connection: InspectClient, console: Console, now: @escaping () -> Int64) throws {
+        let options = try GlobalOptions(
+            FlagParser(flags: GlobalOptions.flags).parse(["--timeout", "0s"]), environment: [:])
+        client = ClusterClient(
+            endpoints: connection.v3.endpoints.map(\.url), http: connection.v3.http.keepingConnection(),
+            options: options,
+            console: console, authorization: connection.authorization)
+        timeout = connection.queryTimeout
         self.now = now
     }
 
@@ -35,7 +44,7 @@ struct V2RevertWriter: RevertWriter {
     /// The history is also served at a port that has no v2 API.
     mutating func requireAPI() async throws {
         // Any answer of the API will do, and this request reads no listing and waits for no quorum.
-        _ = try await response(to: ClusterRequest("GET", key: Array("/_etclite-revert".utf8), query: [:]))
+        _ = try await response(to: ClusterRequest("GET", key: Self.probe, query: [:]))
     }
 
     /// Returns false if a guard failed.
@@ -73,8 +82,15 @@ struct V2RevertWriter: RevertWriter {
             && (node.expiration == nil) == (target.expiration == nil)
     }
 
-    private mutating func read(_ key: [UInt8]) async throws -> KeyNode? {
-        try await send(ClusterRequest("GET", key: key, query: ["quorum": "true"]))?.node
+    private mutating func read(_ key: [UInt8]) async throws -> KeyNode? { try await get(key).node }
+
+    /// A linearizable read. The node is nil if it does not exist.
+    mutating func get(_ key: [UInt8], isRecursive: Bool = false) async throws -> (
+        node: KeyNode?, response: HTTPClientResponse
+    ) {
+        let query: [String: String] = isRecursive ? ["quorum": "true", "recursive": "true"] : ["quorum": "true"]
+        let response: HTTPClientResponse = try await response(to: ClusterRequest("GET", key: key, query: query))
+        return (try Self.result(of: response)?.node, response)
     }
 
     private mutating func change(
@@ -83,7 +99,7 @@ struct V2RevertWriter: RevertWriter {
         async throws -> Bool
     {
         let request = ClusterRequest(method, key: key, query: query, form: form)
-        guard let response = try await send(request) else { return false }
+        guard let response = try Self.result(of: await response(to: request)) else { return false }
         revisions.append(Int64(clamping: response.node.modifiedIndex))
         if query["dir"] != nil, response.previous?.isDirectory == false {
             throw CommandError(
@@ -95,9 +111,9 @@ struct V2RevertWriter: RevertWriter {
     }
 
     /// Returns nil if the node is not as the request requires.
-    private mutating func send(_ request: ClusterRequest) async throws -> KeyResponse? {
+    private static func result(of response: HTTPClientResponse) throws -> KeyResponse? {
         do {
-            return try KeyResponse(await response(to: request))
+            return try KeyResponse(response)
         } catch UnexpectedResponse.etcdError(let code, _, _, _) where Self.conflictCodes.contains(code) {
             return nil
         }

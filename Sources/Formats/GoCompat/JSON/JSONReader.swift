@@ -5,6 +5,8 @@
 package struct JSONReader {
     private let text: [UInt8]
     private var index = 0
+    /// Whether a string so far had half a surrogate pair, which became U+FFFD.
+    package private(set) var hasLoneSurrogate: Bool = false
 
     /// The nesting limit for arrays and objects, which bounds the recursion.
     private static let maxDepth = 64
@@ -12,10 +14,16 @@ package struct JSONReader {
     package init(_ text: [UInt8]) { self.text = text }
 
     package mutating func parseDocument() throws(JSONValue.Malformed) -> JSONValue {
-        let value = try value(depth: 0)
+        let value = try parseValue()
+        try expectEnd()
+        return value
+    }
+
+    package mutating func parseValue() throws(JSONValue.Malformed) -> JSONValue { try value(depth: 0) }
+
+    package mutating func expectEnd() throws(JSONValue.Malformed) {
         skipWhitespace()
         if let byte = peek { throw invalid(byte, "after top-level value") }
-        return value
     }
 
     /// Consumes the next byte after whitespace if it equals `character`.
@@ -111,16 +119,18 @@ package struct JSONReader {
     /// Reads a string whose opening quote has been consumed.
     private mutating func restOfString() throws(JSONValue.Malformed) -> [UInt8] {
         var bytes: [UInt8] = []
-        while let byte = peek {
+        while true {
+            let start: Int = index
+            while let byte = peek, byte >= 0x20, byte != UInt8(ascii: "\""), byte != UInt8(ascii: "\\") { index += 1 }
+            bytes += text[start..<index]
+            guard let byte = peek else { throw end }
             index += 1
             switch byte {
             case UInt8(ascii: "\""): return bytes
             case UInt8(ascii: "\\"): try appendEscape(to: &bytes)
-            case 0..<0x20: throw invalid(byte, "in string literal")
-            default: bytes.append(byte)
+            default: throw invalid(byte, "in string literal")
             }
         }
-        throw end
     }
 
     private mutating func appendEscape(to bytes: inout [UInt8]) throws(JSONValue.Malformed) {
@@ -148,6 +158,7 @@ package struct JSONReader {
                     index = nextEscape
                 }
             }
+            if Unicode.Scalar(code) == nil { hasLoneSurrogate = true }
             let scalar = Unicode.Scalar(code) ?? "\u{fffd}"
             bytes.append(contentsOf: Array(String(Character(scalar)).utf8))
         default: throw invalid(byte, "in string escape code")

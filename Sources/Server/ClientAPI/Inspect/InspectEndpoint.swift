@@ -260,6 +260,7 @@ final class InspectEndpoint {
             case .invalid, .notYet, .unclearTime: .badRequest
             case .denied: .unauthorized
             case .notRetained: .gone
+            case .unsupported: .notFound
             case .busy, .unavailable: .serviceUnavailable
             }
         exchange.respond(status, .json, body: ByteBuffer(bytes: Inspect.encode(failure)))

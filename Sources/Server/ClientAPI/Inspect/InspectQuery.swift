@@ -90,6 +90,9 @@ struct InspectQuery: Sendable {
             guard try horizon.allows(after) else { return horizon.denial }
             let page = try files.differences(of: keys, where: filter, after: after, upTo: end, limit: limit)
             return Inspect.Differences(page, isFiltered: filter != nil, isPacked: request.acceptsPacked == true)
+        case .keys:
+            let (page, position) = try files.keys(of: keys, where: filter, limit: limit)
+            return Inspect.Keys(page.keys, next: page.next, at: position, isFiltered: filter != nil)
         case .usage:
             let prefix = keys.subtree ?? Array(request.key ?? Data())
             guard prefix.count <= Self.maxPrefixBytes else { return nil }
@@ -98,11 +101,11 @@ struct InspectQuery: Sendable {
             var count: Int = 0
             let cursor = request.cursor.map { visibility.withoutHiddenName(Array($0)) }
             // The page ends only at a visible key, because the client receives it as the cursor.
-            try files.visitKeySizes(of: keys, after: cursor) { key, valueBytes in
-                guard filter?(key) ?? true else { return true }
-                usage.add(key: key, valueBytes: valueBytes)
+            try files.visitKeySizes(of: keys, after: cursor) { size in
+                guard filter?(size.key) ?? true else { return true }
+                usage.add(key: size.key, valueBytes: size.valueBytes, oldBytes: size.oldBytes)
                 count += 1
-                if count >= request.limit ?? .max || WallClock.monotonic > deadline { next = key }
+                if count >= request.limit ?? .max || WallClock.monotonic > deadline { next = size.key }
                 return next == nil
             }
             return Inspect.Usage(usage.report, next: next, isFiltered: filter != nil)

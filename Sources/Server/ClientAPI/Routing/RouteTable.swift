@@ -77,7 +77,7 @@ package enum RouteTable {
     private static let probes: [Row] = ReadinessHandler.Probe.all.map { Row($0.path, .checks($0)) }
 
     private static let queries: [Row] = KeySpace.allCases.flatMap { space in
-        Inspect.Query.allCases.map { Row($0.path(in: space), .inspect($0, space), in: space == .v2 ? .v2 : nil) }
+        Inspect.Query.all(in: space).map { Row($0.path(in: space), .inspect($0, space), in: space == .v2 ? .v2 : nil) }
     }
 
     private static func name(in rest: ArraySlice<UInt8>) -> [UInt8] {

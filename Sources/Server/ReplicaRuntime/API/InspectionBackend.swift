@@ -84,9 +84,21 @@ package final class Inspection {
         }
     }
 
+    /// Returns the first page of the selected keys, and the state that it shows.
+    package func keys(of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)?, limit: PageLimit)
+        throws(HistoryError) -> (page: KeyPage, position: HistoryPosition)
+    {
+        try worker.readState { (reader) throws(StorageError) in
+            reader.connection.interrupt { [cancellation] in cancellation.isCancelled }
+            return (
+                try reader.keys(of: keys, where: isVisible, limit: limit), StateMark(try reader.runningState()).position
+            )
+        }
+    }
+
     /// Visits the selected keys after `cursor`, except directories, with the sizes of their values, until `body`
     /// returns false. The result is not a snapshot.
-    package func visitKeySizes(of keys: KeySelection, after cursor: [UInt8]?, _ body: ([UInt8], Int) -> Bool)
+    package func visitKeySizes(of keys: KeySelection, after cursor: [UInt8]?, _ body: (KeySize) -> Bool)
         throws(HistoryError)
     {
         var cursor = cursor
@@ -95,7 +107,7 @@ package final class Inspection {
             let page = try worker.readState { (reader) throws(StorageError) in
                 try reader.keySizes(of: keys, after: cursor, count: 16384)
             }
-            for size in page.sizes where !size.isDirectory && !body(size.key, size.valueBytes) { return }
+            for size in page.sizes where !size.isDirectory && !body(size) { return }
             cursor = page.next
         } while cursor != nil
     }

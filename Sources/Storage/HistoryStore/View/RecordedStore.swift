@@ -12,6 +12,8 @@ import StorageFiles
 package struct RecordedStore {
     package let history: RecordedHistory
     package let states: PastStates
+    /// The state database or the backup; nil if the source has no readable one. It may lag behind `lastIndex`.
+    package let stored: StateReader?
     /// The index of the newest state.
     package private(set) var lastIndex: UInt64
     /// Set if the source has, or may have, committed entries after `lastIndex`.
@@ -64,6 +66,7 @@ package struct RecordedStore {
         }
         if let stored { anchors.append(PastStates.Anchor(index: stored.mark.index) { stored.reader }) }
         states = PastStates(history, anchors: anchors)
+        self.stored = stored?.reader
         lastIndex = history.windows.last?.end.index ?? 0
         skipped = files?.unreadable.map(\.error) ?? []
     }

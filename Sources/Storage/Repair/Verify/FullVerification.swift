@@ -188,9 +188,12 @@ package final class FullVerification {
 
     /// Runs SQLite's integrity check. Returns true if it passes.
     private func checkStructure(_ connection: Connection, onLostPages: ((String) -> Void)? = nil) -> Bool {
-        progress?("checking the structure of \(connection.path)", 0, nil)
         let problems = attempt(connection.path) { () throws(StorageError) in
-            try connection.integrityProblems(limit: FullVerification.maxFindings, onLostPages: onLostPages)
+            try ProgressLog("checking \(connection.path)").countingReads(
+                of: connection, stage: "the structure", passes: Connection.integrityCheckPasses
+            ) { () throws(StorageError) in
+                try connection.integrityProblems(limit: FullVerification.maxFindings, onLostPages: onLostPages)
+            }
         }
         guard let problems else { return false }
         for problem in problems { report(connection.path, "the structure", problem) }
@@ -279,16 +282,13 @@ package final class FullVerification {
         let log = ProgressLog("checking \(connection.path)")
         let pending = FastPassThread(beside: connection)
         defer { pending?.cancel() }
-        let isWellFormed = log.countingReads(of: connection, stage: "step 1 of 2 (structure)") {
-            checkStructure(connection, onLostPages: { leftovers.pages = $0 })
-        }
-        guard isWellFormed else { return false }
+        guard checkStructure(connection, onLostPages: { leftovers.pages = $0 }) else { return false }
         let findingsBefore = findings.count
         attempt(directory.stateDatabase) { () throws(StorageError) in
             let reader = try StateReader(connection)
             let state = try reader.state()
             applied = state.applied.index
-            try log.countingReads(of: connection, stage: "step 2 of 2 (contents)") { () throws(StorageError) in
+            try log.countingReads(of: connection, stage: "the contents") { () throws(StorageError) in
                 let pass = if let pending { try pending.wait() } else { try FastPass(reader) }
                 try checkNodes(reader, state, after: pass, leftovers)
             }
@@ -437,10 +437,14 @@ package final class FullVerification {
         guard let history = opened else { return }
         for file in history.unreadable { report(Finding(file.error, file: directory.history + "/" + file.file.name)) }
         let isRunning = directory.lockHolder != .unlocked
+        let paths: [String] =
+            history.segments.map { directory.history + "/" + $0.header.file.name } + history.bases.map(\.path)
+        let total: Int = paths.reduce(0) { $0 + (FileOperations.size($1) ?? 0) }
+        var done: Int = 0
         func check(_ path: String, _ body: () throws(StorageError) -> Void) {
-            progress?(
-                "checking the history files", UInt64(historyFiles), UInt64(history.segments.count + history.bases.count)
-            )
+            progress?("checking the history files", UInt64(historyFiles), UInt64(paths.count))
+            ByteProgress.report("checking the history files", done, of: total)
+            done += FileOperations.size(path) ?? 0
             historyFiles += 1
             do { try body() } catch {
                 // A server removes old files at any time.

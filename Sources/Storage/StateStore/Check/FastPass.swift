@@ -181,12 +181,19 @@ package final class FastPassThread {
         let cancellation = CancellationToken()
         var result: Result<FastPass?, StorageError> = .success(nil)
 
-        init(_ connection: Connection) { self.connection = connection }
+        let reading: ByteProgress.Reading
+
+        init(_ connection: Connection) {
+            self.connection = connection
+            reading = ByteProgress.Reading("checking the keys and values", of: connection.path)
+        }
 
         func run() {
             connection.interrupt { [cancellation] in cancellation.isCancelled }
             result = Result { () throws(StorageError) in
-                try ProgressLog("checking \(connection.path)").countingReads(of: connection, stage: "keys and values") {
+                try ProgressLog("checking \(connection.path)").countingReads(
+                    of: connection, stage: "keys and values", reading: reading
+                ) {
                     () throws(StorageError) in try FastPass(StateReader(connection))
                 }
             }
@@ -211,6 +218,7 @@ package final class FastPassThread {
 
     /// Returns nil if the pass is in doubt.
     package func wait() throws(StorageError) -> FastPass? {
+        work.reading.show()
         thread.take()?.join()
         return try work.result.get()
     }

@@ -66,9 +66,11 @@ package enum StateCheck {
     package static func run(
         _ reader: StateReader, tolerating leftovers: Leftovers?, threads: Threads = .one, log: ProgressLog?
     ) throws(StorageError) -> (state: StateMetadata, summary: StateSummary) {
-        func step<Value>(_ stage: String, _ body: () throws(StorageError) -> Value) throws(StorageError) -> Value {
+        func step<Value>(_ stage: String, passes: Int = 1, _ body: () throws(StorageError) -> Value)
+            throws(StorageError) -> Value
+        {
             guard let log else { return try body() }
-            return try log.countingReads(of: reader.connection, stage: stage, body)
+            return try log.countingReads(of: reader.connection, stage: stage, passes: passes, body)
         }
         func require(_ location: String, _ problem: String?) throws(StorageError) {
             if let problem { throw .corrupted(file: reader.connection.path, location: location, reason: problem) }
@@ -76,7 +78,7 @@ package enum StateCheck {
         let pending = threads == .two ? FastPassThread(beside: reader.connection) : nil
         defer { pending?.cancel() }
         let onLostPages = leftovers.map { found in { (text: String) in found.pages = text } }
-        try step("step 1 of 3 (structure)") { () throws(StorageError) in
+        try step("step 1 of 3 (structure)", passes: Connection.integrityCheckPasses) { () throws(StorageError) in
             try reader.connection.checkIntegrity(onLostPages: onLostPages)
         }
         let state = try reader.state()

@@ -49,6 +49,35 @@ extension StateReader {
         }
         return page
     }
+
+    /// The same for a client with permissions. It scans only the permitted ranges, and `next` reveals no other key.
+    package func keys(of selection: KeySelection, where isVisible: (([UInt8]) -> Bool)?, limit: PageLimit)
+        throws(StorageError) -> KeyPage
+    {
+        var page: KeyPage = KeyPage()
+        for range in selection.rangesToScan {
+            var part: KeySelection = selection
+            part.range = range
+            var start: [UInt8]? = range.start
+            while let key = start {
+                let read: KeyPage = try keys(of: part.resuming(at: key), withValues: true, limit: limit)
+                for case (let key, let state?) in read.keys where isVisible?(key) ?? true {
+                    guard page.add(key, state, limit) else { return page }
+                }
+                start = read.next
+            }
+        }
+        return page
+    }
+
+    /// The number of selected keys, for a bar of progress. For v2, that of all nodes in their range.
+    package func count(of selection: KeySelection) throws(StorageError) -> Int64 {
+        guard selection.space == .v2 else { return try mvcc.count(selection.range) }
+        let rows: Statement = try connection.prepare("SELECT count(*) FROM nodes WHERE parent >= ? AND parent < ?")
+        try rows.bind(1, text: selection.range.start)
+        try rows.bind(2, text: selection.range.rangeEnd)
+        return try rows.firstInteger() ?? 0
+    }
 }
 
 /// Reads v2 nodes in the byte order of their whole paths.

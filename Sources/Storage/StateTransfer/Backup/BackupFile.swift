@@ -22,8 +22,6 @@ package enum BackupFile {
         of reader: DirectoryReader, to path: String, as purpose: Purpose = .kept, progress: ProgressReport?
     ) throws(StorageError) -> CopyManifest {
         try write(to: path, identity: reader.log.identity, as: purpose) { (partial: String) throws(StorageError) in
-            progress?("copying the state database", 0, nil)
-            defer { progress?("verifying the backup", 0, nil) }
             if reader.hasStateDatabase { try StateCopy.make(of: reader.directory, to: partial) }
             _ = try StateCopy.catchUp(
                 partial, with: reader.log, upTo: reader.committed, maxV2Events: reader.maxV2Events, progress: progress)
@@ -52,8 +50,6 @@ package enum BackupFile {
             as: purpose
         ) {
             (partial: String) throws(StorageError) in
-            progress?("copying the state database", 0, nil)
-            defer { progress?("verifying the backup", 0, nil) }
             try StateCopy.make(of: directory, to: partial)
             _ = try StateCopy.catchUp(
                 partial, with: nil, upTo: 0, maxV2Events: StateReader.defaultMaxV2Events, progress: progress)
@@ -250,7 +246,10 @@ package enum BackupFile {
         // Like a copy, the new name is synced only when the caller publishes the result. A rename fails across file
         // systems.
         let isMoved = isTemporary && (FileSystem.simulated?.rename(file, path) ?? (rename(file, path) == 0))
-        if !isMoved { try FileOperations.copy(file, to: path, willBeSynced: willBeSynced) }
+        if !isMoved {
+            ByteProgress.begin("copying the backup", writing: path, like: file)
+            try FileOperations.copy(file, to: path, willBeSynced: willBeSynced)
+        }
         // Verify the copy, because the original could be modified concurrently.
         let manifest = try reportingErrors(file, inPlaceOf: path) { () throws(StorageError) in
             try verify(path, threads: threads, cancellation)

@@ -27,7 +27,7 @@ package enum LogReplay {
             {
                 try stateMachine.flush(to: store)
             }
-            if entry.index.value % 10_000 == 0 {
+            if entry.index.value % 64 == 0 {
                 progress?("applying the log", entry.index.value - start, target.value - start)
             }
             return entry.index < target

@@ -40,6 +40,7 @@ package enum StateCopy {
     package static func make(of directory: DataDirectory, to path: String) throws(StorageError) {
         try FileOperations.requireFile(directory.stateDatabase, followLinks: false)
         let source = directory.readingProfile(directory.stateDatabase)
+        ByteProgress.begin("copying the state database", writing: path, like: directory.stateDatabase)
         if source == .immutable {
             try FileOperations.copy(directory.stateDatabase, to: path)
         } else {

@@ -8,7 +8,7 @@ enum ByteArguments {
     private static let commands: Set<String> = [
         "get", "put", "del", "watch", "lock", "elect", "set", "mk", "update", "rm", "ls", "mkdir", "setdir",
         "updatedir",
-        "rmdir", "exec-watch", "history", "diff", "du", "revert",
+        "rmdir", "exec-watch", "history", "diff", "du", "revert", "dump",
     ]
     /// In these, the operands after the name of the role.
     private static let roleCommands: Set<String> = ["role grant-permission", "role revoke-permission"]

@@ -12,7 +12,7 @@ package struct CommandError: Error, Equatable {
     package static let badUsage: Int32 = 128
 
     package let text: String
-    let status: Int32
+    package let status: Int32
 
     /// Prints the text followed by a newline.
     package init(lines: String, status: Int32 = badArguments) {
@@ -21,7 +21,7 @@ package struct CommandError: Error, Equatable {
     }
 
     /// Prints the text without adding a newline.
-    init(text: String, status: Int32) {
+    package init(text: String, status: Int32) {
         self.text = text
         self.status = status
     }

@@ -28,7 +28,7 @@ package struct Console: Sendable {
     package var isErrorTerminal = false
 
     /// Writes bytes to stdout.
-    func write(_ bytes: [UInt8]) {
+    package func write(_ bytes: [UInt8]) {
         if let rawOut { rawOut(bytes) } else { out(String(decoding: bytes, as: UTF8.self)) }
     }
     package func line(_ text: String) { out(text + "\n") }

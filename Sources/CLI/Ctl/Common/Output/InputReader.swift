@@ -1,11 +1,12 @@
 import Glibc
 
-/// Reads standard input, up to a limit, so that a wrong file or an endless pipe gets an error before memory runs out.
-struct InputReader {
-    enum Unit {
+/// Reads standard input or a file, up to a limit, so that a wrong file or an endless pipe gets an error before memory runs
+/// out.
+package struct InputReader {
+    package enum Unit {
         /// All of the input.
         case value
-        /// A line of `txn` or `watch -i`.
+        /// A line of `txn`, `watch -i` or `load`.
         case request
         /// A line with a password or an answer. Nothing is read beyond it, because the rest may be for the next command
         /// of a script.
@@ -13,16 +14,18 @@ struct InputReader {
     }
 
     /// No member can be configured to accept a larger request.
-    static let maxBytes = 256 << 20
+    package static let maxBytes = 256 << 20
     private static let chunkBytes = 64 << 10
 
     private let descriptor: Int32
+    private let name: String
     private let maxBytes: Int
     /// What was read beyond the last line.
     private var pending: ArraySlice<UInt8> = []
 
-    init(_ descriptor: Int32, maxBytes: Int = InputReader.maxBytes) {
+    package init(_ descriptor: Int32, name: String = "standard input", maxBytes: Int = InputReader.maxBytes) {
         self.descriptor = descriptor
+        self.name = name
         self.maxBytes = maxBytes
     }
 
@@ -30,7 +33,7 @@ struct InputReader {
     /// input.
     ///
     /// - Throws: Also after a read error, so that a part of a value or a password never passes for the whole.
-    mutating func read(_ unit: Unit) throws(CommandError) -> [UInt8] {
+    package mutating func read(_ unit: Unit) throws(CommandError) -> [UInt8] {
         let limit = unit == .answer ? min(maxBytes, Self.chunkBytes) : maxBytes
         var result: [UInt8] = []
         while true {
@@ -39,7 +42,7 @@ struct InputReader {
             let lineBytes = unit == .value ? nil : pending.withUnsafeBytes(Self.lineBytes)
             let part = pending.prefix(lineBytes ?? pending.count)
             guard result.count + part.count <= limit else {
-                throw Self.tooLarge(unit == .value ? "standard input" : "a line of standard input", limit: limit)
+                throw Self.tooLarge(unit == .value ? name : "a line of \(name)", limit: limit)
             }
             result += part
             pending = pending[part.endIndex...]
@@ -63,7 +66,7 @@ struct InputReader {
             let count = Glibc.read(descriptor, &chunk, size)
             if count >= 0 { return chunk[..<count] }
             guard errno == EINTR else {
-                throw CommandError(v3: "cannot read standard input: \(String(cString: strerror(errno)).lowercased())")
+                throw CommandError(v3: "cannot read \(name): \(String(cString: strerror(errno)).lowercased())")
             }
         }
     }

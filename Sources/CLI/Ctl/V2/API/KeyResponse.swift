@@ -6,7 +6,7 @@ package struct KeyNode: Decodable, Equatable, Sendable {
     package var key = ""
     package var isDirectory = false
     package var value = ""
-    var nodes: [KeyNode]?
+    package var nodes: [KeyNode]?
     package var createdIndex: UInt64 = 0
     package var modifiedIndex: UInt64 = 0
     /// An RFC 3339 timestamp with fractional seconds, as sent by the server.

@@ -55,7 +55,7 @@ enum BackupCommand {
                 for try await chunk in body {
                     try chunk.withUnsafeBytes(incoming.append)
                     received += UInt64(chunk.count)
-                    ProgressPrinter.report("bytes received", received, nil)
+                    ProgressPrinter.reportBytes("downloading", received, of: nil)
                 }
                 ProgressPrinter.report("verifying the backup and creating \(target)", 0, nil)
                 return head.headers["X-Etclite-State-Hash"]

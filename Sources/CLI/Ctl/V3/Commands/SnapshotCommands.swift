@@ -39,7 +39,7 @@ extension V3 {
                     try chunk.blob.withUnsafeBytes(target.append)
                     remainingBytes = chunk.remainingBytes
                     received += UInt64(chunk.blob.count)
-                    ProgressPrinter.report("bytes received", received, received &+ chunk.remainingBytes)
+                    ProgressPrinter.reportBytes("downloading", received, of: received &+ chunk.remainingBytes)
                     return true
                 }
                 guard remainingBytes == 0 else { throw saveError("unexpected EOF") }

@@ -1,0 +1,118 @@
+import Ctl
+import History
+import MVCC
+
+/// The keys of a cluster at one position of its history: pages of later states, with the changes since then undone.
+final class RewoundListing: KeyListing {
+    typealias Read = (_ start: [UInt8]) async throws -> (page: ListingPage, position: HistoryPosition)
+
+    let keys: KeySelection
+    let estimatedCount: UInt64?
+    private let position: HistoryPosition
+    private let history: HistoryClient
+    private let read: Read
+
+    var revision: Int64 { position.revision(of: keys.space) }
+
+    init(
+        _ keys: KeySelection, at position: HistoryPosition, in history: HistoryClient, estimatedCount: UInt64?,
+        read: @escaping Read
+    ) {
+        self.keys = keys
+        self.position = position
+        self.history = history
+        self.estimatedCount = estimatedCount
+        self.read = read
+    }
+
+    func page(from start: [UInt8]) async throws -> ListingPage {
+        let (page, later): (ListingPage, HistoryPosition) = try await read(start)
+        guard later.revision(of: keys.space) != revision else { return page }
+        guard later.index > position.index else { throw HistoryError.notYet(later) }
+        if history.now.index < later.index { try await history.refresh() }
+        var range: KeySelection = keys.resuming(at: start)
+        if let next = page.next { range.range.end = .before(next) }
+        let changed: DifferencePage = try await history.differences(of: range, after: position.index, upTo: later.index)
+        var rest: ArraySlice<(key: [UInt8], state: KeyState)> = page.found[...]
+        var result: ListingPage = ([], changed.next ?? page.next)
+        func keep(before end: [UInt8]?) {
+            while let first = rest.first, end.map({ first.key.compareBytes(to: $0) < 0 }) ?? true {
+                result.found.append(rest.removeFirst())
+            }
+        }
+        for difference in changed.differences {
+            keep(before: difference.key)
+            if rest.first?.key == difference.key { rest.removeFirst() }
+            if let state = difference.before { result.found.append((difference.key, state)) }
+        }
+        keep(before: result.next)
+        return result
+    }
+}
+
+extension V3.Invocation {
+    /// Lists the keys of the cluster at `--endpoints`.
+    ///
+    /// - Parameter moment: Nil for the present.
+    func listing(of keys: KeySelection, at moment: Moment?) async throws -> any KeyListing {
+        let connection: InspectClient = try await InspectClient(self, usesToken: keys.space == .v3)
+        let moment: Moment = moment ?? .latest
+        if keys.space == .v2 { return try await v2Listing(of: keys, at: moment, on: connection) }
+        if moment == .latest { return try await RangeListing(keys, at: 0, on: connection) }
+        // etcd has no history, but can answer this.
+        if case .revision(let revision) = moment,
+            let listing = try await uncompacted(keys, at: revision, on: connection)
+        {
+            return listing
+        }
+        let (history, position): (HistoryClient, HistoryPosition) = try await resolve(moment, in: .v3, on: connection)
+        if let listing = try await uncompacted(keys, at: position.revision, on: connection) { return listing }
+        let now: HistoryPosition = history.now
+        try await history.require(after: position.index, upTo: now.index)
+        let present: RangeListing = try await RangeListing(keys, at: now.revision, on: connection)
+        return RewoundListing(keys, at: position, in: history, estimatedCount: present.estimatedCount) {
+            (try await present.page(from: $0), now)
+        }
+    }
+
+    private func uncompacted(_ keys: KeySelection, at revision: Int64, on connection: InspectClient) async throws
+        -> RangeListing?
+    {
+        // The API takes 0 for the present.
+        do { return try await RangeListing(keys, at: max(revision, 1), on: connection) } catch V3.CallError.rejected(
+            _, TargetCluster.compactedMessage)
+        { return nil }
+    }
+
+    private func v2Listing(of keys: KeySelection, at moment: Moment, on connection: InspectClient) async throws
+        -> any KeyListing
+    {
+        let nodes: V2Nodes = try V2Nodes(connection, console: console)
+        guard let first = try await nodes.page(of: keys) else {
+            guard moment == .latest else {
+                throw CommandError(v3: "this server has only the present v2 keys; omit --at")
+            }
+            return try await nodes.listingThroughAPI(of: keys)
+        }
+        let (history, past): (HistoryClient, HistoryPosition) = try await resolve(moment, in: .v2, on: connection)
+        var unused: (page: ListingPage, position: HistoryPosition)? = moment == .latest ? first : nil
+        return RewoundListing(keys, at: unused?.position ?? past, in: history, estimatedCount: nil) { start in
+            if let page = unused.take() { return page }
+            guard let page = try await nodes.page(of: keys.resuming(at: start)) else {
+                throw CommandError(
+                    v3: "another member has answered, which runs an earlier release; name only one endpoint")
+            }
+            return page
+        }
+    }
+
+    private func resolve(_ moment: Moment, in space: KeySpace, on connection: InspectClient) async throws -> (
+        HistoryClient, HistoryPosition
+    ) {
+        let history: HistoryClient = try await HistoryClient(connection, space: space, console: console)
+        guard !history.isInFuture(moment) else {
+            throw CommandError(v3: "--at is in the future; check its date and time zone")
+        }
+        return (history, moment == .latest ? history.now : try await history.position(at: moment))
+    }
+}

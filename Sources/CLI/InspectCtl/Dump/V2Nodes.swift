@@ -1,0 +1,137 @@
+import Ctl
+import GoCompat
+import HTTPTransport
+import History
+import InspectProto
+import MVCC
+import OperatorText
+
+/// Reads the v2 nodes of a cluster: exactly from etclite, and otherwise as far as the v2 API shows them.
+final class V2Nodes {
+    /// All nodes of one response.
+    private final class Tree: KeyListing {
+        let keys: KeySelection
+        let revision: Int64
+        let nodes: [(key: [UInt8], state: KeyState)]
+
+        var estimatedCount: UInt64? { UInt64(nodes.count) }
+
+        init(_ keys: KeySelection, revision: Int64, nodes: [(key: [UInt8], state: KeyState)]) {
+            self.keys = keys
+            self.revision = revision
+            self.nodes = nodes.sorted { $0.key.compareBytes(to: $1.key) < 0 }
+        }
+
+        func page(from start: [UInt8]) -> ListingPage {
+            (Array(nodes.drop { $0.key.compareBytes(to: start) < 0 }), nil)
+        }
+
+        func omits(_ key: [UInt8]) -> Bool { key.dropFirst(keys.range.start.count).contains("/_".utf8) }
+    }
+
+    private let connection: InspectClient
+    private let console: Console
+    private var api: V2RevertWriter
+    private var hasRoute: Bool = true
+    private var hasNotedFilter: Bool = false
+
+    init(_ connection: InspectClient, console: Console) throws {
+        self.connection = connection
+        self.console = console
+        api = try V2RevertWriter(connection, console: console) { 0 }
+    }
+
+    /// Returns nil if the server lacks the route for this.
+    func page(of keys: KeySelection, limit: Int? = nil) async throws -> (page: ListingPage, position: HistoryPosition)?
+    {
+        guard hasRoute else { return nil }
+        var request: Inspect.Request = Inspect.Request(keys)
+        request.limit = limit
+        guard
+            let (response, endpoint): (Inspect.Keys, V3.Endpoint) = try await connection.callAnyIfSupported(
+                Inspect.Query.keys.path(in: .v2), request)
+        else {
+            hasRoute = false
+            return nil
+        }
+        guard let page = response.page else { throw HistoryClient.malformedPage(from: endpoint) }
+        if let next = page.next, next.compareBytes(to: keys.range.start) <= 0 {
+            throw HistoryClient.noProgress(at: endpoint)
+        }
+        if response.isFiltered, limit == nil, !hasNotedFilter {
+            hasNotedFilter = true
+            console.errorLine("Keys that you may not read are left out, and so are hidden ones.")
+        }
+        let found: [(key: [UInt8], state: KeyState)] = page.differences.compactMap { node in
+            node.after.map { (node.key, $0) }
+        }
+        return ((found, page.next), response.position)
+    }
+
+    /// Reads the whole tree with one request, which alone shows one index.
+    func listingThroughAPI(of keys: KeySelection) async throws -> any KeyListing {
+        console.errorLine(
+            "note: hidden keys, whose names begin with _, are left out, because this server does not list them")
+        let (node, response): (KeyNode?, HTTPClientResponse) = try await api.get(keys.range.start, isRecursive: true)
+        guard !Self.hasReplacedBytes(response.body) else {
+            throw CommandError(
+                v3:
+                    "a v2 key or value is not UTF-8, and this server's v2 API replaces such bytes; stop the server, and read "
+                    + "the directory that `etcliteutl restore` makes from its data directory")
+        }
+        var nodes: [(key: [UInt8], state: KeyState)] = []
+        var pending: [KeyNode] = node.map { [$0] } ?? []
+        while let next = pending.popLast() {
+            if next.key.utf8.count > 1 { nodes.append((Array(next.key.utf8), Self.state(of: next))) }
+            pending += next.nodes ?? []
+        }
+        return Tree(keys, revision: Self.index(of: response), nodes: nodes)
+    }
+
+    /// Those of the nodes that exist.
+    ///
+    /// - Parameter paths: In byte order.
+    func states(of paths: [[UInt8]]) async throws -> [[UInt8]: KeyState] {
+        var states: [[UInt8]: KeyState] = [:]
+        var rest: ArraySlice<[UInt8]> = paths[...]
+        while let first = rest.first, let last = rest.last {
+            let span: KeySelection = KeySelection(.v2, KeyRange(first, .before(last + [0])))
+            guard let page = try await page(of: span, limit: rest.count)?.page else { break }
+            for (key, state) in page.found { states[key] = state }
+            rest = page.next.map { next in rest.drop { $0.compareBytes(to: next) < 0 } } ?? []
+        }
+        for path in rest {
+            let (node, response): (KeyNode?, HTTPClientResponse) = try await api.get(path)
+            states[path] = node.map(Self.state)
+            // An inexact value must not pass for the one in the file.
+            if Self.hasReplacedBytes(response.body), states[path]?.value.contains("\u{fffd}".utf8) == true {
+                states[path]?.value.append(0xff)
+            }
+        }
+        return states
+    }
+
+    /// The present v2 index. It also shows that the endpoints serve the v2 API.
+    func index() async throws -> Int64 { Self.index(of: try await api.get(V2RevertWriter.probe).response) }
+
+    private static func index(of response: HTTPClientResponse) -> Int64 {
+        response.headers["X-Etcd-Index"].flatMap { Int64($0) } ?? 0
+    }
+
+    private static func state(of node: KeyNode) -> KeyState {
+        KeyState(
+            value: Array(node.value.utf8), created: Int64(clamping: node.createdIndex),
+            modified: Int64(clamping: node.modifiedIndex), isDirectory: node.isDirectory,
+            expiration: node.expiration.map { RFC3339.nanoseconds(parsing: $0) ?? .max })
+    }
+
+    /// Go's encoder writes the escape `\ufffd` for an invalid byte, and a real U+FFFD as it is.
+    private static func hasReplacedBytes(_ json: [UInt8]) -> Bool {
+        var rest: ArraySlice<UInt8> = json[...]
+        while let backslash = rest.firstIndex(of: UInt8(ascii: "\\")) {
+            if rest[backslash...].starts(with: #"\ufffd"#.utf8) { return true }
+            rest = rest[backslash...].dropFirst(2)
+        }
+        return false
+    }
+}

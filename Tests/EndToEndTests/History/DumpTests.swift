@@ -1,0 +1,213 @@
+import Foundation
+import Testing
+
+@Suite("dump, diff and their sources", .blocking)
+struct DumpTests {
+    private let files: TestDirectory
+    private let store: RevertFixture
+    private let shell: ShellSession
+
+    init() throws {
+        files = try TestDirectory()
+        store = try RevertFixture(flags: [
+            "--archive-remote=:local:" + files("bucket"), "--archive-dir", files("archive"), "--archive-interval=1s",
+            "--bcrypt-cost=4",
+        ])
+        shell = ShellSession(in: store.testDir, port: store.server.port)
+    }
+
+    private static func lines(_ values: [String: String]) -> String {
+        values.sorted { $0.key < $1.key }.map { #"{"key":"\#($0)","value":"\#($1)"}"# + "\n" }.joined()
+    }
+
+    @Test func earlierStateOfAClusterIsTheSameBeforeAndAfterACompaction() throws {
+        let original = Dictionary(uniqueKeysWithValues: (100..<400).map { ("/app/\($0)", "\($0)") })
+        try store.put(original)
+        let index = try store.index()
+        try store.ctl("del", "/app/110", "/app/300")
+        let revision = try #require(try store.v3.put(keys: ["/app/0", "/app/105", "/app/2000", "/app/9"], "later"))
+        #expect(try shell("etclitectl dump /app/ --at \(index)") == Self.lines(original))
+        try store.ctl("compaction", "\(revision)")
+        #expect(try shell("etclitectl dump /app/ --at \(index)") == Self.lines(original))
+        #expect(try shell("etclitectl dump /app/ --at @4") == Self.lines(original))
+    }
+
+    @Test func dumpShowsOneRevisionWhileTheKeysChange() throws {
+        // More than a page of either API, and than a pipe holds.
+        let value = String(repeating: "x", count: 900_000)
+        for number in 1...6 {
+            _ = try store.v2.putWithoutEcho("/app/\(number)", value)
+            _ = try store.v3.put("/app/\(number)", value)
+        }
+        try store.put(Dictionary(uniqueKeysWithValues: (10..<50).map { ("/app/6\($0)", "") }))
+        let changes = [
+            "v2": "etclitectl rm /app/6; etclitectl set /app/7 new",
+            "v3": "etclitectl del /app/649; etclitectl put /app/7 new",
+        ]
+        for (api, change) in changes {
+            try shell(
+                "etclitectl dump --\(api) >before; etclitectl dump --\(api) | { read -r line; (\(change)) >/dev/null; echo \"$line\"; cat; } | cmp - before"
+            )
+            #expect(try shell("etclitectl dump --\(api) /app/7").contains("new"))
+        }
+    }
+
+    @Test func userGetsOnlyTheV2NodesThatItMayRead() throws {
+        for key in ["/app/a", "/app/_hidden", "/secret"] { _ = try store.v2.put(key, "1") }
+        try shell(
+            """
+            export ETCDCTL_API=2; etclitectl user add root:r; etclitectl user add alice:a; etclitectl role add app
+            etclitectl role grant app --path '/app/*' --read; etclitectl user grant alice --roles app; etclitectl auth enable
+            etclitectl -u root:r role remove guest
+            """)
+        let text = try shell("etclitectl dump --v2 --user alice:a")
+        #expect(
+            text.contains("/app/a") && text.contains("left out") && !text.contains("_hidden")
+                && !text.contains("/secret"), "\(text)")
+        #expect(try shell("etclitectl dump --v2 --user root:r").contains(/_hidden(?s).*\/secret/))
+        #expect(try !shell.run("etclitectl dump --v2").text.contains("\"key\""))
+    }
+
+    @Test func everyCommandReadsEveryKindOfSource() throws {
+        try store.put(["/app/a": "1", "/app/b": "2"])
+        try shell("etcliteutl backup backup.db; etcliteutl export backup.db etcd.db")
+        try store.server.stop()
+        let other = try RevertFixture()
+        let bucket = ":local:" + files("bucket")
+        for source in ["data", "backup.db", "etcd.db", files("archive"), bucket] {
+            #expect(
+                try shell("etcliteutl dump \(source) /app/ 2>/dev/null") == Self.lines(["/app/a": "1", "/app/b": "2"]))
+            let text = try shell(
+                """
+                etcliteutl ls \(source); etcliteutl get \(source) /app/b; etcliteutl du \(source)
+                etcliteutl diff backup.db \(source) --exit-code
+                etclitectl diff --source \(source) --brief --endpoints 127.0.0.1:\(other.server.port)
+                """)
+            for part in ["/app/a\n/app/b\n", "2\n", "(total)", "No differences.", "deleted  /app/b"] {
+                #expect(text.contains(part), "\(source): \(text)")
+            }
+            let path = source.contains("/") ? source : store.testDir(source)
+            #expect(
+                try BrowserView(path, in: store.testDir).request("api/children?prefix=/app/").text.contains("/app/b"))
+        }
+        #expect(try other.revert("/app/", "--source", store.testDir("etcd.db"), "--yes").succeeded)
+        #expect(try other.values() == ["/app/a": "1", "/app/b": "2"])
+        #expect(!Files.names(store.testDir.path).contains { $0.contains("scratch") })
+
+        // The damage would be reported if the file were verified first.
+        try shell("chmod u+w backup.db etcd.db")
+        try Files.overwrite(store.testDir("etcd.db"), at: Files.size(store.testDir("etcd.db")) - 4, [1, 2, 3, 4])
+        for source in ["backup.db", "etcd.db"] {
+            try shell.expect("etcliteutl dump \(source) --at '2 days ago'", exits: 1, saying: "has only one state")
+            try shell.expect("etcliteutl history \(source) /app/a", exits: 1, saying: "has no history")
+        }
+        try shell.expect("etcliteutl ls etcd.db", exits: 1, saying: "digest mismatch")
+    }
+
+    @Test func twoSourcesAreComparedKeyByKey() throws {
+        try shell("etcliteutl backup empty.db")
+        try store.put(["/a": "1", "/b": "2", "/c": "3"])
+        _ = try store.v2.put("/node", "1")
+        try shell(
+            "etcliteutl backup old.db; etclitectl del /a; etclitectl put /b 9; etclitectl put /c 3; etclitectl put /d 4"
+        )
+        #expect(try shell("etcliteutl diff old.db data --v3 --brief") == "deleted  /a\nchanged  /b\nadded    /d\n")
+        #expect(try shell("etclitectl diff /b --source old.db --v3") == "changed  /b  \"2\" -> \"9\"\n")
+        #expect(
+            try shell("etcliteutl diff old.db data /d --brief --json") == #"{"change":"added","api":"v3","key":"/d"}"#
+                + "\n")
+        try shell.expect("etcliteutl diff old.db data /c --exit-code", exits: 0, saying: "No differences")
+        try shell.expect("etcliteutl diff empty.db old.db /node --exit-code", exits: 1, saying: "added")
+        try shell.expect("etclitectl diff --from @2 --exit-code", exits: 1, saying: "added")
+        try shell.expect("etclitectl diff --from @999 --exit-code", exits: 2, saying: "Error")
+        try shell.expect("etcliteutl diff old.db data '' --from @1 --exit-code", exits: 2, saying: "one state")
+        try shell.expect("etcliteutl diff data old.db --from @1", exits: 2, saying: "second source or a prefix")
+    }
+
+    @Test func lastChangesAreTheEndOfTheWholeListing() throws {
+        for number in 0..<12 {
+            _ = try store.v3.put("/app/\(number % 3)", "\(number)")
+            _ = try store.v3.put("/other", "")
+            if number == 5 { _ = try store.v3.put(keys: (0..<120).map { "/app/many/\($0)" }, "") }
+        }
+        try shell("etclitectl history /app/ --prefix --brief >all")
+        for count in [1, 6, 7, 130, 999] {
+            try shell(
+                "tail -n \(count) all >end; etclitectl history /app/ --prefix --brief --last \(count) | cmp - end")
+        }
+        try store.server.stop()
+        for source in ["data", files("archive")] {
+            try shell("tail -n 8 all >end; etcliteutl history \(source) /app/ --prefix --brief --last 8 | cmp - end")
+        }
+    }
+
+    @Test func usageCountsOldRevisionsUntilTheyAreCompacted() throws {
+        for (key, value) in [
+            ("/big/k", "1234567890"), ("/hot/k", "12345"), ("/hot/k", "123"), ("/hot/k", "1"), ("/gone/k", "12"),
+        ] {
+            _ = try store.v3.put(key, value)
+        }
+        try store.delete("/gone/k")
+        let rows = ["/hot/ 1 7 20", "/big/ 1 16 0", "/gone/ 0 0 16"]
+        func usage(_ arguments: String...) throws -> [String] {
+            try InspectOutput(port: store.server.port, ["du"] + arguments).rows(
+                "groups", "prefix", "keys", "bytes", "oldRevisionBytes")
+        }
+        try shell("etcliteutl backup backup.db")
+        #expect(try usage() == rows && usage("--source", store.testDir("backup.db")) == rows)
+        let revision = try #require(try store.v3.put("/big/k", "1234567890"))
+        try store.ctl("compaction", "--physical", "\(revision)")
+        #expect(try eventually { try usage() == ["/big/ 1 16 0", "/hot/ 1 7 0"] })
+    }
+
+    @Test func kubernetesObjectsAreJSONInBothTables() throws {
+        func field(_ number: UInt8, _ body: [UInt8]) -> [UInt8] {
+            [number << 3 | 2] + (number < 16 ? [] : [1]) + [UInt8(body.count)] + body
+        }
+        func text(_ number: UInt8, _ body: String) -> [UInt8] { field(number, Array(body.utf8)) }
+        func object(_ kind: String, _ data: String) -> [UInt8] {
+            let metadata =
+                text(1, "db") + text(3, "shop")
+                + field(17, text(1, "helm") + text(2, "Update") + field(4, [8, UInt8(data.count)]))
+            return Array("k8s\0".utf8) + field(1, text(1, "v1") + text(2, kind))
+                + field(2, field(1, metadata) + field(2, text(1, "host") + text(2, data)))
+        }
+        let values = [
+            ("configmaps", object("ConfigMap", "old")), ("configmaps", object("ConfigMap", "newer")),
+            ("secrets", object("Secret", "hunter2")),
+            ("pods", Array("k8s:enc:aescbc:v1:key1:".utf8)),
+            ("x", Array(#"{"apiVersion":"v1","kind":"X","metadata":{},"n":01}"#.utf8)),
+        ]
+        for (resource, value) in values {
+            _ = try store.v3.call(
+                "kv/put",
+                [
+                    "key": V3JSONClient.base64("/registry/\(resource)/shop/db"),
+                    "value": Data(value).base64EncodedString(),
+                ])
+        }
+        #expect(try shell("etclitectl dump --into keys.db").ranges(of: "Kubernetes Secrets").count == 1)
+        #expect(
+            try shell(
+                #"sqlite3 keys.db "select kind, namespace, name, json_extract(object, '$.data.host'), object is null from keys""#
+            )
+                == "ConfigMap|shop|db|newer|0\n|shop|db||1\nSecret|shop|db|(hidden)|0\nX||||1\n")
+        try store.delete("/registry/configmaps/shop/db")
+        try shell("etclitectl history /registry/c --prefix --into changes.db")
+        #expect(
+            try shell(
+                #"sqlite3 changes.db "select kind, manager, json_extract(previous_object, '$.data.host'), json_extract(object, '$.data.host') from history""#
+            )
+                == "ConfigMap|helm||old\nConfigMap|helm|old|newer\nConfigMap||newer|\n")
+    }
+
+    @Test func backupUsesTheFirstHealthyEndpoint() throws {
+        let cluster = try LocalCluster(["a", "b"], in: files)
+        try cluster.start()
+        cluster.members[1].kill()
+        let endpoints = [cluster.members[1].port, cluster.members[0].port, store.server.port].map { "127.0.0.1:\($0)" }
+        try store.put(["/healthy": ""])
+        try shell("etcliteutl backup --endpoints \(endpoints.joined(separator: ",")) backup.db")
+        #expect(try shell("etcliteutl ls backup.db") == "/healthy\n")
+    }
+}
