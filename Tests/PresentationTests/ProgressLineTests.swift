@@ -18,7 +18,7 @@ struct ProgressLineTests {
         }
         #expect(tick(5_000_000, at: 7, columns: 60) == "copying [----------] 5 %  5.0 MB of 100 MB")
         #expect(tick(50_000_000, at: 16, columns: 60) == "copying [#####-----] 50 %  50 MB of 100 MB, 10 s left")
-        #expect(tick(50_000_000, at: 160, columns: 51) == "cop [#####-----] 50 %  50 MB of 100 MB, 2 min left")
+        #expect(tick(50_000_000, at: 160, columns: 35) == "copy [#####-----] 50 %, 2 min left")
     }
 
     @Test(arguments: [true, false]) func progressResumesAfterAResultButNotDuringAQuestion(endsLine: Bool) {

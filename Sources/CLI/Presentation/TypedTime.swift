@@ -19,9 +19,8 @@ enum TypedTime {
 
     /// Turns `1 hour, 30 minutes` into `1h30m`.
     static func duration(_ text: Substring) -> String {
-        let short: Substring = text.replacing(#/([0-9]+) ?weeks?/#) { match in
-            UInt32(match.1).map { "\(UInt64($0) * 7)d" } ?? String(match.0)
-        }.replacing(#/([a-z]+?)s?(?![a-z]),?/#) { units[$0.1] ?? String($0.0) }
+        let short: Substring = text.replacing(#/([0-9.]+) ?weeks?/#) { String(repeating: "\($0.1)d", count: 7) }
+            .replacing(#/([a-z]+?)s?(?![a-z]),?/#) { units[$0.1] ?? String($0.0) }
         return short.filter { $0 != " " }
     }
 }

@@ -72,6 +72,8 @@ package struct MVCCDatabase {
         package private(set) var revision: Int64
         /// The compaction revision; 0 if the store was never compacted.
         package let compacted: Int64
+        /// The number of changes in the file.
+        package private(set) var count: Int = 0
         private var changes: ChangeIterator
         private var latestChanges: [[UInt8]: ChangeIterator.ChangeKey] = [:]
         private let leases: Set<Int64>
@@ -85,6 +87,7 @@ package struct MVCCDatabase {
             while let (changeKey, change) = try changes.next() {
                 latestChanges[Array(change.key)] = changeKey.isDeletion ? nil : changeKey
                 revision = max(revision, changeKey.revision)
+                count += 1
             }
             guard 0...Int64.max / 2 ~= revision, compacted >= 0 else {
                 throw .corrupted(

@@ -392,7 +392,6 @@ final class ReplayRun {
         {
             try flush()
         }
-        guard index % 64 == 0 else { return }
         guard !replay.cancellation.isCancelled else { throw .rejected("the replay was cancelled") }
         replay.progress?("applying the log", index - start, goal - start)
     }

@@ -122,9 +122,14 @@ struct EtcdImport {
             new.advance(toIndex: snapshot?.store?.index ?? 0)
             if let database {
                 for lease in database.leases { new.grant(lease: lease.id, seconds: lease.seconds) }
-                ByteProgress.begin("converting etcd's data", writing: new.path, like: database.path)
                 var keys = try database.keys()
-                while let key = try keys.next() { try new.add(key) }
+                let bar: ByteProgress.Reading = ByteProgress.Reading("converting etcd's data", of: database.path)
+                let bytesPerChange: Int = (FileOperations.size(database.path) ?? 0) / max(keys.count, 1)
+                bar.show()
+                while let key = try keys.next() {
+                    try new.add(key)
+                    bar.add(bytesPerChange)
+                }
                 new.advance(toRevision: keys.revision, compacted: keys.compacted)
             }
             if let log { try applyCommitted(log, to: new, &systemKeys, &replay, &applied) }

@@ -1,4 +1,5 @@
 import EtcdFormats
+import GoCompat
 import History
 import OperatorText
 import Raft
@@ -55,17 +56,17 @@ package struct SavedState {
             case .time: isOther = true
             }
         } else {
-            let position: HistoryPosition = StateMark(try BackupFile.readMetadata(path).1).position
+            let (manifest, metadata, _): (CopyManifest, StateMetadata, UInt32) = try BackupFile.readMetadata(path)
+            let position: HistoryPosition = StateMark(metadata).position
             state = ", here \(position.text)"
             switch moment {
             case .index(let index): isOther = index < position.index
             case .revision(let revision):
                 isOther = KeySpace.allCases.allSatisfy { position.revision(of: $0) != revision }
             case .time(let time):
-                do throws(HistoryError) { try TimeSearch.require(time, isNear: position) } catch {
-                    throw StorageError(error)
-                }
-                isOther = time < position.time
+                // The keys may have changed right after the backup was made.
+                let made: Int64 = RFC3339.nanoseconds(parsingWithoutZone: manifest.created) ?? position.time
+                isOther = !(position.time...max(made, position.time)).contains(time)
             }
         }
         guard isOther else { return }

@@ -8,7 +8,6 @@ import V2Store
 
 /// Builds a new state database from another store's keys, preserving their indexes and revisions.
 package final class StateImport {
-    package let path: String
     /// `StateMetadata.ttlClockOffset`.
     package var ttlClockOffset: Int64 = 0
     package var format = FormatVersion.initial
@@ -24,7 +23,6 @@ package final class StateImport {
     private static let maxBufferedBytes = 16 << 20
 
     package init(_ path: String) throws(StorageError) {
-        self.path = path
         store = try StateWriter(path, maxV2Events: StateReader.defaultMaxV2Events)
         reader = try store.reader()
         tree = KeyTree(table: BufferedNodeTable(reader: reader, hash: store.state.hash), index: 0)

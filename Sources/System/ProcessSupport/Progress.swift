@@ -12,6 +12,8 @@ struct Progress: Sendable {
     var bytes: UInt64?
 
     private static let barColumns: ClosedRange<Int> = 10...30
+    /// Room for the usual figures, so that the width of the bar does not change with them.
+    private static let figureColumns: Int = 46
 
     /// Such as `copying: 78 MB of 150 MB (52 %), 12 s left [18 s]`.
     func logLine(seconds: Int64, secondsLeft: UInt64?) -> String {
@@ -20,19 +22,22 @@ struct Progress: Sendable {
             + Self.remainder(secondsLeft) + " [\(seconds) s]"
     }
 
-    /// Such as `copying [#####-----] 52 % 78 MB of 150 MB, 12 s left`. A narrow terminal loses the end of the name
-    /// first.
+    /// Such as `copying [#####-----] 52 %  78 MB of 150 MB, 12 s left`. A narrow terminal loses the amounts first, and
+    /// then the end of the name.
     func bar(seconds: Int64, secondsLeft: UInt64?, columns: Int) -> String {
         guard case (let amount, let percent?) = reading else {
             return String(logLine(seconds: seconds, secondsLeft: nil).suffix(columns))
         }
-        let figures: String = "] \(percent) %  \(amount)\(Self.remainder(secondsLeft))"
-        // The width leaves room for the longest figures, so that the bar does not jump.
-        let width: Int = min(max(columns - name.count - 44, Self.barColumns.lowerBound), Self.barColumns.upperBound)
+        let width: Int = min(
+            max(columns - name.count - Self.figureColumns, Self.barColumns.lowerBound), Self.barColumns.upperBound)
         let filled: Int = width * percent / 100
-        let rest: String =
-            " [" + String(repeating: "#", count: filled) + String(repeating: "-", count: width - filled) + figures
-        return String((name.prefix(max(columns - rest.count, 0)) + rest).suffix(columns))
+        let bar: String =
+            " [" + String(repeating: "#", count: filled) + String(repeating: "-", count: width - filled)
+            + "] \(percent) %"
+        let whole: String = name + bar + "  " + amount + Self.remainder(secondsLeft)
+        guard whole.count > columns else { return whole }
+        let short: String = bar + Self.remainder(secondsLeft)
+        return String((name.prefix(max(columns - short.count, 0)) + short).suffix(columns))
     }
 
     private var name: String { SafeText.escaped(stage.utf8) }

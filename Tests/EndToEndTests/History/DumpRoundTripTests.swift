@@ -120,6 +120,8 @@ struct DumpRoundTripTests {
         try shell("etclitectl dump --v2 | etclitectl load - $ETCD --yes --dest-prefix /back")
         try shell("etclitectl dump $ETCD --v2 /back | tail -n +2 | sed 's,/back,,' | cmp - v2")
 
+        try shell.expect(
+            "etclitectl compaction $ETCD 3; etclitectl dump $ETCD --at @2", exits: 1, saying: "is compacted")
         _ = try HTTPClient(port: etcd.port).request("PUT", "/v2/keys/latin?value=%A9")
         try shell.expect("etclitectl dump $ETCD --v2", exits: 1, saying: "is not UTF-8")
     }

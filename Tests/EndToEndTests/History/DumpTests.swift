@@ -52,12 +52,22 @@ struct DumpTests {
         }
     }
 
+    @Test func largeValuesAfterManySmallOnesAreSentFewTimes() throws {
+        try store.put(Dictionary(uniqueKeysWithValues: (1000..<1600).map { ("/a/\($0)", "") }))
+        for number in 10..<40 { _ = try store.v3.put("/b/\(number)", String(repeating: "x", count: 1_000_000)) }
+        #expect(try shell("etclitectl dump | wc -l") == "630\n")
+        let sent = try shell(
+            "curl -s --noproxy '*' $ETCDCTL_ENDPOINTS/metrics | sed -n 's/^etcd_network_client_grpc_sent_bytes_total //p'"
+        )
+        #expect((30e6..<100e6).contains(try #require(Double(sent.dropLast()))))
+    }
+
     @Test func userGetsOnlyTheV2NodesThatItMayRead() throws {
         for key in ["/app/a", "/app/_hidden", "/secret"] { _ = try store.v2.put(key, "1") }
         try shell(
             """
             export ETCDCTL_API=2; etclitectl user add root:r; etclitectl user add alice:a; etclitectl role add app
-            etclitectl role grant app --path '/app/*' --read; etclitectl user grant alice --roles app; etclitectl auth enable
+            etclitectl role grant app --path '/app/*' --readwrite; etclitectl user grant alice --roles app; etclitectl auth enable
             etclitectl -u root:r role remove guest
             """)
         let text = try shell("etclitectl dump --v2 --user alice:a")
@@ -66,6 +76,13 @@ struct DumpTests {
                 && !text.contains("/secret"), "\(text)")
         #expect(try shell("etclitectl dump --v2 --user root:r").contains(/_hidden(?s).*\/secret/))
         #expect(try !shell.run("etclitectl dump --v2").text.contains("\"key\""))
+
+        // What it cannot list has not been deleted, and can be overwritten.
+        try shell("etcliteutl backup data old.db; ETCDCTL_API=2 etclitectl -u root:r rm /app/a")
+        #expect(
+            try shell("etclitectl diff --v2 --source old.db --brief --user alice:a 2>/dev/null") == "deleted  /app/a\n")
+        try shell.write(#"{"key":"/app/_hidden","value":"2"}"#, to: "file")
+        try shell.expect("etclitectl load file --v2 --force --yes --user alice:a", exits: 0, saying: "Done: 1 changed.")
     }
 
     @Test func everyCommandReadsEveryKindOfSource() throws {
@@ -99,6 +116,7 @@ struct DumpTests {
         try Files.overwrite(store.testDir("etcd.db"), at: Files.size(store.testDir("etcd.db")) - 4, [1, 2, 3, 4])
         for source in ["backup.db", "etcd.db"] {
             try shell.expect("etcliteutl dump \(source) --at '2 days ago'", exits: 1, saying: "has only one state")
+            try shell.expect("etcliteutl get \(source) /app/a --at 0s", exits: 1, saying: "has only one state")
             try shell.expect("etcliteutl history \(source) /app/a", exits: 1, saying: "has no history")
         }
         try shell.expect("etcliteutl ls etcd.db", exits: 1, saying: "digest mismatch")

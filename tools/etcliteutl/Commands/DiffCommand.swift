@@ -41,7 +41,7 @@ struct DiffCommand: AsyncParsableCommand {
     @Flag(help: "Print one line for each key, without the values.")
     var brief: Bool = false
 
-    @Flag(help: "Exit with 1 if there are differences, and with 2 after an error.")
+    @Flag(help: "Exit with 1 if there are differences, and with 2 if the comparison fails.")
     var exitCode: Bool = false
 
     @OptionGroup var common: CommonOptions
@@ -61,7 +61,10 @@ struct DiffCommand: AsyncParsableCommand {
         if let later, third == nil, !later.contains(":"), FileOperations.isAbsent(later) {
             throw ValidationError("\(later): no such file or directory; \(hint)")
         }
-        if later == nil, let prefix, FileSource.exists(prefix) {
+        // A misspelt file would be a prefix without keys, and so pass a check for differences.
+        if later == nil, let prefix,
+            FileSource.exists(prefix) || exitCode && (prefix.hasPrefix(".") || prefix.hasSuffix(".db"))
+        {
             throw ValidationError(
                 "\(prefix) could be a second source or a prefix; for a source, add a prefix after it, or '' for all keys"
             )

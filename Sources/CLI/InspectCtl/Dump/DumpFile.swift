@@ -34,9 +34,11 @@ struct DumpFile {
         var status: stat = stat()
         let size: UInt64? = fstat(descriptor, &status) == 0 ? UInt64(exactly: status.st_size) : nil
         // Looking into a pipe would take its first bytes.
-        if status.st_mode & S_IFMT == S_IFREG, path != "-", let kind = SavedState.kind(of: path) {
+        if status.st_mode & S_IFMT == S_IFREG, path != "-", SavedState.kind(of: path) != nil {
             throw CommandError(
-                v3: "\(name) is \(kind); make the file with: etcliteutl dump \(SafeText.shellQuoted(path)) PREFIX")
+                v3:
+                    "\(name) is a database, and load reads text; for a backup or a snapshot, make that with: etcliteutl dump \(SafeText.shellQuoted(path)) PREFIX > FILE"
+            )
         }
         plan = try LoadPlan()
         self.space = space ?? .v3

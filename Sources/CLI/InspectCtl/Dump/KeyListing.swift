@@ -15,11 +15,11 @@ protocol KeyListing: AnyObject {
     /// The first page of the keys that are not less than `start`.
     func page(from start: [UInt8]) async throws -> ListingPage
     /// Whether the listing would lack this key even if it existed.
-    func omits(_ key: [UInt8]) -> Bool
+    func omits(_ key: [UInt8]) async throws -> Bool
 }
 
 extension KeyListing {
-    func omits(_ key: [UInt8]) -> Bool { false }
+    func omits(_ key: [UInt8]) async throws -> Bool { false }
 }
 
 /// Reads a listing one key at a time.
@@ -69,14 +69,16 @@ final class FileListing: KeyListing {
 
     var estimatedCount: UInt64? { view.estimatedCount(of: keys) }
 
-    func omits(_ key: [UInt8]) -> Bool {
+    func omits(_ key: [UInt8]) -> Bool { isExcluded(key) }
+
+    private func isExcluded(_ key: [UInt8]) -> Bool {
         keys.space == .v3 && view.excludedPrefixes.contains { key == ExcludedPrefixes.key || key.starts(with: $0) }
     }
 
     func page(from start: [UInt8]) throws -> ListingPage {
         var page: ListingPage = ([], nil)
         var bytes: Int = 0
-        let hasMarker: Bool = omits(ExcludedPrefixes.key)
+        let hasMarker: Bool = isExcluded(ExcludedPrefixes.key)
         try view.scan(keys.resuming(at: start), at: index) { key, state in
             guard page.found.count < Self.limit.items, bytes < Self.limit.bytes else {
                 page.next = key

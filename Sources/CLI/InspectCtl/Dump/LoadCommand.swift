@@ -77,8 +77,11 @@ final class LoadCommand {
                 destination: flags.given.contains("dest-prefix") ? flags.string("dest-prefix") : nil))
         cluster = TargetCluster(try await InspectClient(invocation, usesToken: file.space == .v3))
         nodes = file.space == .v2 ? try V2Nodes(cluster.connection, console: invocation.console) : nil
-        if forceUntil == nil, flags.bool("force") {
-            forceUntil = if let nodes { try await nodes.index() } else { try await cluster.revision() }
+        if forceUntil == nil, flags.bool("force"),
+            let first = try file.plan.entries(from: [], limit: PageLimit(items: 1)).first
+        {
+            forceUntil =
+                if let nodes { try await nodes.index(reading: first.key) } else { try await cluster.revision() }
         }
         lastOverwritable = forceUntil
     }
@@ -112,10 +115,16 @@ final class LoadCommand {
 
     // MARK: The two passes
 
-    private func visitPages(_ body: ([LoadPlan.Entry]) async throws -> Void) async throws {
+    /// - Parameter body: Returns the bytes that it has read for the page, by which the next one is sized.
+    private func visitPages(_ body: ([LoadPlan.Entry]) async throws -> Int) async throws {
+        let most: PageLimit = PageLimit()
+        var items: Int = 16
         var start: [UInt8] = []
-        while case let entries = try file.plan.entries(from: start), let last = entries.last {
-            try await body(entries)
+        while case let entries = try file.plan.entries(from: start, limit: PageLimit(items: items)),
+            let last = entries.last
+        {
+            let bytes: Int = try await body(entries)
+            items = min(4 * entries.count, entries.count * most.bytes / max(bytes, 1), most.items)
             start = last.key + [0]
         }
     }
@@ -141,6 +150,7 @@ final class LoadCommand {
                 }
                 report.add(step)
             }
+            return states.values.reduce(0) { $0 + $1.value.count }
         }
     }
 
@@ -157,6 +167,7 @@ final class LoadCommand {
                 }
                 try await writer.write(step) { report.add($0) }
             }
+            return 0
         }
         try await writer.finish { report.add($0) }
     }
@@ -197,7 +208,7 @@ final class LoadCommand {
     private func requireComplete(_ report: RevertReport) throws(CommandError) {
         try report.requireNoneTooLarge(resumeCommand: resumeCommand)
         guard report[.conflict] > 0 else { return }
-        let limit: String = file.space == .v2 ? "\nNot even that replaces a directory by a key, or the reverse." : ""
+        let limit: String = file.space == .v2 ? "\nNot even that changes a directory, or replaces a key by one." : ""
         throw CommandError(
             v3:
                 "\(counted(report[.conflict], "conflict")) left alone. To overwrite them, run: \(commandLine(["--force"]))"

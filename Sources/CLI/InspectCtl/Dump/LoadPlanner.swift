@@ -33,7 +33,8 @@ struct LoadPlanner {
         guard current.isDirectory == entry.isDirectory else { return step.with(.conflict) }
         let vanishes: Bool = current.lease != 0 || current.expiration != nil
         if current.value == entry.value, step.losesExpiry || !vanishes { return step.with(.alreadyReverted) }
-        return current.modified <= lastOverwritable ? step : step.with(.conflict)
+        // The API cannot guard the change of a directory's TTL.
+        return current.modified <= lastOverwritable && !current.isDirectory ? step : step.with(.conflict)
     }
 
     /// Whether a v2 node was meant to vanish with its directory.

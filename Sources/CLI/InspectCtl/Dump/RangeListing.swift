@@ -20,6 +20,8 @@ final class RangeListing: KeyListing {
         var revision: Int64
         var limit: Int = 16
         var count: Int64 = 0
+        /// The number of keys ahead among which large values have shown up. The limit does not grow until they are read.
+        var suspects: Int = 0
 
         init(_ keys: KeySelection, at revision: Int64, on connection: InspectClient) {
             self.connection = connection
@@ -37,14 +39,16 @@ final class RangeListing: KeyListing {
                 let client: V3.Client = limit > 1 ? bounded : connection.v3
                 response = try await client.call(.range, request, timeout: connection.queryTimeout)
             } catch let error as V3.CallError where limit > 1 && error.mayBeOversize {
-                limit = max(1, limit / 16)
+                suspects = limit
+                limit = max(1, limit / 64)
                 return try await read(from: start)
             }
             if revision == 0 { revision = response.header.revision }
             count = max(count, response.count)
             let page: ListingPage = try TargetCluster.page(response, of: keys.resuming(at: start))
             let bytes: Int = page.found.reduce(1) { $0 + $1.key.count + $1.state.value.count + Self.overheadBytes }
-            limit = max(1, min(16 * limit, limit * Self.pageBytes / bytes))
+            suspects = max(0, suspects - page.found.count)
+            limit = max(1, min(suspects > 0 ? limit : 16 * limit, limit * Self.pageBytes / bytes))
             return page
         }
     }

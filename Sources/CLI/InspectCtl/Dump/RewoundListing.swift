@@ -1,5 +1,6 @@
 import Ctl
 import History
+import InspectProto
 import MVCC
 
 /// The keys of a cluster at one position of its history: pages of later states, with the changes since then undone.
@@ -11,6 +12,8 @@ final class RewoundListing: KeyListing {
     private let position: HistoryPosition
     private let history: HistoryClient
     private let read: Read
+    /// For v2.
+    var nodes: V2Nodes?
 
     var revision: Int64 { position.revision(of: keys.space) }
 
@@ -24,6 +27,8 @@ final class RewoundListing: KeyListing {
         self.estimatedCount = estimatedCount
         self.read = read
     }
+
+    func omits(_ key: [UInt8]) async throws -> Bool { try await nodes?.hides(key) ?? false }
 
     func page(from start: [UInt8]) async throws -> ListingPage {
         let (page, later): (ListingPage, HistoryPosition) = try await read(start)
@@ -60,10 +65,13 @@ extension V3.Invocation {
         if keys.space == .v2 { return try await v2Listing(of: keys, at: moment, on: connection) }
         if moment == .latest { return try await RangeListing(keys, at: 0, on: connection) }
         // etcd has no history, but can answer this.
-        if case .revision(let revision) = moment,
-            let listing = try await uncompacted(keys, at: revision, on: connection)
-        {
-            return listing
+        if case .revision(let revision) = moment {
+            if let listing = try await uncompacted(keys, at: revision, on: connection) { return listing }
+            let status: (Inspect.Status, V3.Endpoint)? = try await connection.callAnyIfSupported(
+                Inspect.Query.status.path(in: .v3), Inspect.Request())
+            guard status != nil else {
+                throw CommandError(v3: "revision \(revision) is compacted, and this server has no history")
+            }
         }
         let (history, position): (HistoryClient, HistoryPosition) = try await resolve(moment, in: .v3, on: connection)
         if let listing = try await uncompacted(keys, at: position.revision, on: connection) { return listing }
@@ -96,7 +104,9 @@ extension V3.Invocation {
         }
         let (history, past): (HistoryClient, HistoryPosition) = try await resolve(moment, in: .v2, on: connection)
         var unused: (page: ListingPage, position: HistoryPosition)? = moment == .latest ? first : nil
-        return RewoundListing(keys, at: unused?.position ?? past, in: history, estimatedCount: nil) { start in
+        let listing: RewoundListing = RewoundListing(
+            keys, at: unused?.position ?? past, in: history, estimatedCount: nil
+        ) { start in
             if let page = unused.take() { return page }
             guard let page = try await nodes.page(of: keys.resuming(at: start)) else {
                 throw CommandError(
@@ -104,6 +114,8 @@ extension V3.Invocation {
             }
             return page
         }
+        listing.nodes = nodes
+        return listing
     }
 
     private func resolve(_ moment: Moment, in space: KeySpace, on connection: InspectClient) async throws -> (

@@ -29,11 +29,14 @@ final class V2Nodes {
         func omits(_ key: [UInt8]) -> Bool { key.dropFirst(keys.range.start.count).contains("/_".utf8) }
     }
 
+    private static let unauthorized: Int = 110
+
     private let connection: InspectClient
     private let console: Console
     private var api: V2RevertWriter
     private var hasRoute: Bool = true
-    private var hasNotedFilter: Bool = false
+    /// Whether a page so far may have left out nodes that the user may not list.
+    private var isFiltered: Bool = false
 
     init(_ connection: InspectClient, console: Console) throws {
         self.connection = connection
@@ -58,10 +61,10 @@ final class V2Nodes {
         if let next = page.next, next.compareBytes(to: keys.range.start) <= 0 {
             throw HistoryClient.noProgress(at: endpoint)
         }
-        if response.isFiltered, limit == nil, !hasNotedFilter {
-            hasNotedFilter = true
+        if response.isFiltered, !isFiltered, limit == nil {
             console.errorLine("Keys that you may not read are left out, and so are hidden ones.")
         }
+        isFiltered = isFiltered || response.isFiltered
         let found: [(key: [UInt8], state: KeyState)] = page.differences.compactMap { node in
             node.after.map { (node.key, $0) }
         }
@@ -72,7 +75,9 @@ final class V2Nodes {
     func listingThroughAPI(of keys: KeySelection) async throws -> any KeyListing {
         console.errorLine(
             "note: hidden keys, whose names begin with _, are left out, because this server does not list them")
-        let (node, response): (KeyNode?, HTTPClientResponse) = try await api.get(keys.range.start, isRecursive: true)
+        // Without the slash, etcd does not accept a permission for `/directory/*`.
+        let path: [UInt8] = keys.range.start + [UInt8(ascii: "/")]
+        let (node, response): (KeyNode?, HTTPClientResponse) = try await api.get(path, isRecursive: true)
         guard !Self.hasReplacedBytes(response.body) else {
             throw CommandError(
                 v3:
@@ -93,14 +98,15 @@ final class V2Nodes {
     /// - Parameter paths: In byte order.
     func states(of paths: [[UInt8]]) async throws -> [[UInt8]: KeyState] {
         var states: [[UInt8]: KeyState] = [:]
+        let wanted: Set<[UInt8]> = Set(paths)
         var rest: ArraySlice<[UInt8]> = paths[...]
         while let first = rest.first, let last = rest.last {
             let span: KeySelection = KeySelection(.v2, KeyRange(first, .before(last + [0])))
             guard let page = try await page(of: span, limit: rest.count)?.page else { break }
-            for (key, state) in page.found { states[key] = state }
+            for (key, state) in page.found where wanted.contains(key) { states[key] = state }
             rest = page.next.map { next in rest.drop { $0.compareBytes(to: next) < 0 } } ?? []
         }
-        for path in rest {
+        for path in isFiltered ? paths.filter({ states[$0] == nil }) : Array(rest) {
             let (node, response): (KeyNode?, HTTPClientResponse) = try await api.get(path)
             states[path] = node.map(Self.state)
             // An inexact value must not pass for the one in the file.
@@ -111,8 +117,17 @@ final class V2Nodes {
         return states
     }
 
-    /// The present v2 index. It also shows that the endpoints serve the v2 API.
-    func index() async throws -> Int64 { Self.index(of: try await api.get(V2RevertWriter.probe).response) }
+    /// Whether a node that the pages lack exists all the same, or may.
+    func hides(_ path: [UInt8]) async throws -> Bool {
+        guard isFiltered else { return false }
+        do { return try await api.get(path).node != nil } catch UnexpectedResponse.etcdError(Self.unauthorized, _, _, _)
+        { return true }
+    }
+
+    /// The present v2 index.
+    ///
+    /// - Parameter path: A node that the user may read. It need not exist.
+    func index(reading path: [UInt8]) async throws -> Int64 { Self.index(of: try await api.get(path).response) }
 
     private static func index(of response: HTTPClientResponse) -> Int64 {
         response.headers["X-Etcd-Index"].flatMap { Int64($0) } ?? 0

@@ -66,7 +66,9 @@ package enum InspectCommands {
         flags: [
             Flag("from", kind: .string(), usage: "the earlier point in time"),
             Flag("brief", kind: .bool, usage: "print one line for each key, without the values"),
-            Flag("exit-code", kind: .bool, usage: "exit with 1 if there are differences, and with 2 after an error"),
+            Flag(
+                "exit-code", kind: .bool,
+                usage: "exit with 1 if there are differences, and with 2 if the comparison fails"),
             Flag("to", kind: .string(), usage: "the later point in time, instead of the present"),
             Flag("prefix", kind: .bool, usage: "compare the keys with this prefix (the default)"),
         ] + storeFlags, action: .v3(printDifferences))
@@ -165,6 +167,10 @@ package enum InspectCommands {
     }
 
     @Sendable private static func writeDump(_ invocation: V3.Invocation) async throws {
+        guard invocation.arguments.count <= 1 else {
+            throw CommandError(
+                usage: "dump takes one prefix; write a file with > FILE, and quote a point in time such as '10m ago'")
+        }
         try await query(invocation).dump(
             at: invocation.moment("at"),
             into: invocation.flags.given.contains("into") ? invocation.flags.string("into") : nil,

@@ -72,9 +72,8 @@ extension KeyQuery {
             compared += oldState == nil ? 0 : 1
             hasKeys = true
             let difference: KeyDifference = KeyDifference(key, in: old.keys.space, from: oldState, to: newState)
-            if difference.isUnchanged || oldState == nil && old.omits(key) || newState == nil && new.omits(key) {
-                continue
-            }
+            if difference.isUnchanged { continue }
+            if oldState == nil || newState == nil, try await (oldState == nil ? old : new).omits(key) { continue }
             line(difference.output(isJSON: isJSON, isBrief: isBrief))
             isEmpty = false
         }

@@ -45,7 +45,9 @@ extension RevertStep {
             detail = ([transition] + notes.compactMap { $0 }).joined(separator: "; ")
         case .conflict where purpose == .load:
             label = "conflict"
-            detail = "left alone: " + (isPreviewed ? transition : "it or its parent has changed since the preview")
+            detail =
+                "left alone: "
+                + (isPreviewed ? transition : "it has changed since the preview, or a parent is no directory")
         case .expired where purpose == .load:
             label = "skip"
             detail = "it had a lease or TTL"

@@ -10,9 +10,6 @@ struct V2RevertWriter: RevertWriter {
     /// Key not found, compare failed, not a file, not a directory, key exists, directory not empty.
     private static let conflictCodes: Set = [100, 101, 102, 104, 105, 108]
 
-    /// A key that need not exist.
-    static let probe: [UInt8] = Array("/_etclite-revert".utf8)
-
     private var client: ClusterClient
     private let timeout: Duration
     /// The cluster's TTL clock in nanoseconds.
@@ -44,7 +41,7 @@ struct V2RevertWriter: RevertWriter {
     /// The history is also served at a port that has no v2 API.
     mutating func requireAPI() async throws {
         // Any answer of the API will do, and this request reads no listing and waits for no quorum.
-        _ = try await response(to: ClusterRequest("GET", key: Self.probe, query: [:]))
+        _ = try await response(to: ClusterRequest("GET", key: Array("/_etclite-revert".utf8), query: [:]))
     }
 
     /// Returns false if a guard failed.
@@ -123,7 +120,9 @@ struct V2RevertWriter: RevertWriter {
         let response: HTTPClientResponse = try await client.response(to: request, before: .now + timeout)
         guard response.status != 404 || response.headers["Content-Type"] == "application/json" else {
             throw CommandError(
-                v3: "an endpoint does not serve the v2 API; give --endpoints the URLs of --listen-client-http-urls")
+                v3:
+                    "an endpoint does not serve the v2 API; give --endpoints the URLs of --listen-client-http-urls, and check --enable-v2"
+            )
         }
         return response
     }

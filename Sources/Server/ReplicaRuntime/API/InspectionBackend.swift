@@ -105,7 +105,9 @@ package final class Inspection {
         repeat {
             guard !isCancelled else { throw .unreadable("the query was cancelled") }
             let page = try worker.readState { (reader) throws(StorageError) in
-                try reader.keySizes(of: keys, after: cursor, count: 16384)
+                // One key may have millions of revisions.
+                reader.connection.interrupt { [cancellation] in cancellation.isCancelled }
+                return try reader.keySizes(of: keys, after: cursor, count: 16384)
             }
             for size in page.sizes where !size.isDirectory && !body(size) { return }
             cursor = page.next

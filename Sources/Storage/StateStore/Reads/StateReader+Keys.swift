@@ -98,9 +98,20 @@ private final class PathCursor {
         selectChild = try reader.connection.prepare(
             "SELECT \(reader.nodeColumns), name FROM nodes WHERE parent = ? AND name >= ? ORDER BY name LIMIT 1")
         if start.isEmpty { try enter([], from: []) }
-        // These directories sort before `start`, but may have children that do not.
-        for end in start.indices where start[end] <= Self.slash {
-            try enter(Array(start[..<end]), from: start[end] == Self.slash ? Array(start[(end + 1)...]) : [])
+        // Directories that are prefixes of `start` sort before it, but may have children that do not. A client chooses
+        // `start`, so the search skips all prefixes that no parent has.
+        let selectParent: Statement = try reader.connection.prepare(
+            "SELECT parent FROM nodes WHERE parent >= ? ORDER BY parent LIMIT 1")
+        var length: Int = 0
+        while length < start.count {
+            try selectParent.bind(1, text: start[..<length])
+            guard let parent = try selectParent.mapRows({ $0.bytes(0) }).first, parent.compareBytes(to: start) < 0
+            else { break }
+            let end: Int = zip(parent, start).prefix { $0 == $1 }.count
+            if end == parent.count, start[end] <= Self.slash {
+                try enter(parent, from: start[end] == Self.slash ? Array(start[(end + 1)...]) : [])
+            }
+            length = max(length, end) + 1
         }
     }
 

@@ -27,9 +27,7 @@ package enum LogReplay {
             {
                 try stateMachine.flush(to: store)
             }
-            if entry.index.value % 64 == 0 {
-                progress?("applying the log", entry.index.value - start, target.value - start)
-            }
+            progress?("applying the log", entry.index.value - start, target.value - start)
             return entry.index < target
         }
         precondition(stateMachine.applied.index <= target, "replay: no entry after the target is applied")
