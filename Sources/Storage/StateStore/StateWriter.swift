@@ -32,6 +32,8 @@ package final class StateWriter {
     package internal(set) var budget = SpaceBudget.unlimited
     /// Stored by each flush. Nil leaves the stored one to become outdated.
     package var quotaRecord: QuotaRecord?
+    /// Whether the member has `MarkerFile.newCluster`, so that any rows of format 1 are from an import.
+    package var isOfNewCluster: Bool = false
     /// Is told when a checkpoint begins and ends, so that idle readers can get out of its way.
     package var onCheckpoint: (_ isRunning: Bool) -> Void = { _ in }
     /// The frame at which a reader blocked the last checkpoint.
@@ -208,6 +210,9 @@ package final class StateWriter {
             try Migrator.apply(migration, to: connection)
             Failpoint.hit("tree.migrated")
         }
+        if isOfNewCluster, state.format < FormatVersion.second, format >= FormatVersion.second {
+            try ImportedLiterals.classify(in: connection)
+        }
         if format > inserters.format { inserters = try StateInserters(connection, format: format) }
     }
 
@@ -363,14 +368,7 @@ package final class StateWriter {
         try row.bind(before + 6, Int64(bitPattern: node.modified))
         try row.bind(before + 7, node.expiration)
         try row.bind(before + 8, valueIndex)
-        if inserter.hasLiterals {
-            var literals: Literals = Literals(key: path.bytes, value: node.value)
-            if literals.contains(.key) {
-                if !Literals.isText(Array(parent), isValue: false) { literals.insert(.parent) }
-                if !Literals.isText(Array(name), isValue: false) { literals.insert(.name) }
-            }
-            try row.bind(before + 9, literals.rawValue)
-        }
+        if inserter.hasLiterals { try row.bind(before + 9, Literals(node: path.bytes, value: node.value).rawValue) }
         try inserter.insert()
     }
 

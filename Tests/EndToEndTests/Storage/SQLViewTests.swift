@@ -60,4 +60,40 @@ struct SQLViewTests {
             #expect(try Program.sqlite3(String(file), deleter).text == "X'6576651B40686F6D65'\n")
         }
     }
+
+    @Test func keysThatAreImportedFromEtcdFollowTheSameRule() throws {
+        let testDir = try TestDirectory()
+        let etcd = try Etcd(in: testDir)
+        let samples: [[UInt8]] = [
+            [0xa9, 0x20], [0xe4, 0xb8], [0xef, 0xbf, 0xbd], [0xa9] + Array(repeating: 0x61, count: 9000), [0x61],
+        ]
+        for bytes in samples {
+            let name = Array(bytes.prefix(3))
+            _ = try V3JSONClient(port: etcd.port).call(
+                "kv/put", ["key": Data(name).base64EncodedString(), "value": Data(bytes).base64EncodedString()])
+            let path = name.map { String(format: "%%%02X", $0) }.joined()
+            _ = try HTTPClient(port: etcd.port).request(
+                "PUT", "/v2/keys/config/\(path)/k?value=\(path)" + String(repeating: "a", count: bytes.count))
+        }
+        etcd.stop()
+        try #require(try Program.etcliteutl("restore", testDir("etcd"), "--into", testDir("data")).succeeded)
+        try Server(testDir("data")).stop()
+        func rows(_ sql: String) throws -> [Substring] {
+            try Program.sqlite3(testDir("data/member/tree.db"), sql).text.split(separator: "\n")
+        }
+        let expected: [Substring] = [
+            "a|a", "X'A920'|X'A920'", "X'A96161'|X'A96161", "X'E4B8'|X'E4B8'", "\u{FFFD}|\u{FFFD}",
+        ]
+        #expect(try rows("select key, substr(value, 1, 8) from v3_keys order by raw_key") == expected)
+        #expect(try Set(rows("select key, substr(value, 1, 8) from v3_revisions")) == Set(expected))
+        #expect(
+            try rows("select count(*) from v2_keys where name = 'k' and value like 'X''%' and parent like 'X''%'") == [
+                "3"
+            ])
+
+        let guide = try String(contentsOfFile: Repository.root + "/docs/sql.md", encoding: .utf8)
+        let below = try #require(guide.firstMatch(of: /below a directory.*\n(select .*)/)).1
+        #expect(try rows(String(below)).count == 2 * samples.count)
+        #expect(try Program.etcliteutl("verify", testDir("data")).succeeded)
+    }
 }

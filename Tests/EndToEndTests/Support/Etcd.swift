@@ -23,4 +23,9 @@ final class Etcd {
         self.port = port
         self.child = child
     }
+
+    func stop() {
+        child.send(SIGTERM)
+        _ = child.wait(seconds: 60)
+    }
 }

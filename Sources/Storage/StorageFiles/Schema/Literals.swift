@@ -23,6 +23,14 @@ package struct Literals: OptionSet, Sendable {
         if let client, !Self.isText(client, isValue: false) { insert(.client) }
     }
 
+    /// For a v2 node, whose parent and name are columns too.
+    package init(node path: [UInt8], value: [UInt8]) {
+        self.init(key: path, value: value)
+        guard contains(.key), let slash = path.lastIndex(of: UInt8(ascii: "/")) else { return }
+        if !Self.isText(Array(path[..<slash]), isValue: false) { insert(.parent) }
+        if !Self.isText(Array(path[(slash + 1)...]), isValue: false) { insert(.name) }
+    }
+
     /// The bytes as the views show them.
     package static func shown(_ bytes: [UInt8], isValue: Bool) -> [UInt8] {
         if isText(bytes, isValue: isValue) { return bytes }

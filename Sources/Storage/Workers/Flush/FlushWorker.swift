@@ -489,6 +489,9 @@ package final class FlushWorker: @unchecked Sendable {
             if isLong { host.logEvent(.largeDeletionStarted(keys: deletedKeys)) }
         }
         if isExemptFromCap { store.quotaRecord?.isExempt = true }
+        if buffer.state.format > store.state.format {
+            store.isOfNewCluster = MarkerFile.newCluster.exists(in: settings.directory)
+        }
         var removedHash = StateHash()
         let result = try attempt { () throws(StorageError) in
             let start = host.monotonic
