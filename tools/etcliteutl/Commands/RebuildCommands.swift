@@ -80,7 +80,7 @@ struct ReplayCommand: ParsableCommand {
         ])
         guard !isNewCluster else {
             return Output.print(
-                "Next, start the new cluster, with ports of its own if the old one still runs: "
+                "To run the new cluster, with ports of its own if the old one still runs: "
                     + "etclite --data-dir \(SafeText.shellQuoted(into))")
         }
         printRetainedTail(report.uncommittedTail)
@@ -95,8 +95,9 @@ private func printRetainedTail(_ tail: UncommittedTail?) {
 /// Names no `mv`, because either directory may be a mount point, and the new one may be in its place already.
 private func printNextStep(replacing old: String, with new: String) {
     Output.print(
-        "Next, start the member with its usual flags and --data-dir \(SafeText.shellQuoted(new)). "
-            + "After that, never start the old files in \(SafeText.shellQuoted(old)): they are the same member.")
+        "\(SafeText.shellQuoted(old)) is unchanged. To run the member from the copy instead, "
+            + "use its usual flags and --data-dir \(SafeText.shellQuoted(new)).")
+    Output.print("Both directories are the same member: once either has been started, the other must never run again.")
 }
 
 struct CompactCommand: ParsableCommand {
