@@ -4,4 +4,3 @@ put_keys
 etclitectl del --prefix /app/
 await etcliteutl restore --archive /mnt/archive --to @4 --dry-run
 stop_member
-rm -r /var/lib/etclite
