@@ -1,4 +1,11 @@
 # shellcheck shell=bash disable=SC1091,SC2154 # `run` writes the blocks, and common.sh sets `member`.
+# The store of a Kubernetes cluster, for the query. Arguments: the field manager and the replicas.
+scale() { put_object deployments/shop/web apps/v1 Deployment ",\"namespace\":\"shop\",\"managedFields\":[{\"manager\":\"$1\"}]" ",\"spec\":{\"replicas\":$2}"; }
+start_member
+scale helm 3
+scale kubectl-edit 0
+stop_member
+
 start_member --data-dir default.etcd
 # Otherwise the shell would report the kill.
 disown -a
