@@ -225,7 +225,7 @@ def mount_volume(name, mebibytes):
 
 
 class LargeStore:
-    """Three members of the old build, whose store is too large for the default quota. They begin with the quota of release 1.1."""
+    """Three members of the old build, whose store is too large for the default quota. They begin with a larger, explicit one."""
 
     VOLUME_MIB = 128
     OLD_QUOTA = f"--quota-backend-bytes={(VOLUME_MIB << 20) * 7 // 8}"

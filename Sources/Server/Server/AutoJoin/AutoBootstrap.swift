@@ -4,7 +4,7 @@ import ReplicaRuntime
 import StorageFiles
 
 /// The part of `--auto-join` in a member whose cluster is not established yet. See
-/// docs/architecture/auto-join.md#founding.
+/// docs/architecture/auto-join.md#bootstrapping.
 struct AutoBootstrap: Sendable {
     /// The member's own state, as it enters a decision.
     struct LocalState: Sendable {

@@ -7,7 +7,7 @@ import StateStore
 import StorageFiles
 
 /// The first member's part of an `--initial-restore` that names the cluster's own remote archive. Confined to the main
-/// thread. See docs/architecture/remote-archive.md.
+/// thread. See docs/architecture/archive.md.
 final class AutomaticRestore {
     enum Step {
         case wait(reason: String)

@@ -1,7 +1,7 @@
 import StorageFiles
 
 /// The progress of a member in the bootstrap of its cluster by `--auto-join`. See
-/// docs/architecture/auto-join.md#founding.
+/// docs/architecture/auto-join.md#bootstrapping.
 ///
 /// The raw values are sent to other members.
 enum BootstrapStage: String, Codable, Comparable, Sendable {

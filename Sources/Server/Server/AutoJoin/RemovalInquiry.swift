@@ -6,7 +6,7 @@ import ReplicaRuntime
 ///
 /// A member normally learns that from a peer that it calls. But an old volume may know none of the present members, and
 /// an empty log knows nobody. So while the member has no leader, it asks those of `--initial-cluster`. See
-/// docs/architecture/auto-join.md#a-volume-that-returns.
+/// docs/architecture/auto-join.md#an-old-volume-is-attached-again.
 final class RemovalInquiry {
     private let replica: ReplicaService
     private let listed: InitialMembers

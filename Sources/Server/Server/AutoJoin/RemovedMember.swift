@@ -1,5 +1,5 @@
 /// The part of `--auto-join` in a member that its cluster has removed. See
-/// docs/architecture/auto-join.md#a-volume-that-returns.
+/// docs/architecture/auto-join.md#an-old-volume-is-attached-again.
 struct RemovedMember: Sendable {
     enum Decision: Equatable {
         /// An empty process has taken this member's place, and is gone again.

@@ -1,7 +1,7 @@
 import History
 
 /// The decisions that the members of a running cluster would take with their present flags if all were empty. They come
-/// from `JoiningMember.decide`, as in a real start. Does no I/O. See "The forecast" in docs/architecture/remote-archive.md.
+/// from `JoiningMember.decide`, as in a real start. Does no I/O. See "The forecast" in docs/architecture/archive.md.
 struct RestoreForecast: Equatable {
     /// A member of the running cluster.
     struct Member: Sendable {

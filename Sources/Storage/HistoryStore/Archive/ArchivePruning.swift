@@ -6,7 +6,7 @@ import StorageFiles
 ///
 /// It removes only what precedes a base snapshot that it has restored itself. So pruners need no lock: whichever of
 /// them chooses the newest base, none removes that base or anything after it. See "Pruning" in
-/// docs/architecture/history.md.
+/// docs/architecture/archive.md.
 package struct ArchivePruning: Sendable {
     package let directory: String
     /// The oldest state that stays restorable; nil if nothing is to be removed.

@@ -6,7 +6,7 @@ import StateStore
 ///
 /// The available member with the lowest ID archives. That choice only decides who waits: a segment is skipped only for
 /// files that exist, so members that disagree about it cause a duplicate or a delay, never a gap. See
-/// docs/architecture/history.md.
+/// docs/architecture/archive.md#one-copy-of-each-range.
 struct ArchivePeers {
     private var peers: [(member: MemberID, report: ArchiveReport, heardAt: MonotonicTime)] = []
     /// The members whose files are not in this member's directory, although its path is the same.

@@ -9,7 +9,7 @@ import StorageFiles
 ///
 /// It works in short steps that get the time as an argument, so the simulator runs it too. Whatever may take long or
 /// hang is passed to the host as `ArchiverWork`, so retention never waits for it. Confined to one thread. See
-/// docs/architecture/history.md.
+/// docs/architecture/archive.md#the-archiver.
 package final class Archiver {
     /// The caller's pause between steps, unless work ends earlier.
     package static let stepInterval = HistorySettings.second / 4

@@ -1,7 +1,7 @@
 import StorageFiles
 
 /// A member's part in the beginning of its present timeline. See "Who replaces whom" in
-/// docs/architecture/remote-archive.md.
+/// docs/architecture/archive.md.
 enum TimelineRole: Sendable {
     /// It has bootstrapped a cluster with an empty store, which continues no other timeline.
     case beganEmpty

@@ -9,7 +9,7 @@ import StorageFiles
 /// From time to time, and whenever a delivery needs a new `ArchiveView`, it lists the archive and asks three questions.
 /// Does it still have what this member has delivered? Does it have entries with this member's ID that the member has
 /// never had? Do the segments that overlap agree? One job runs at a time, because a listing takes much memory. Confined
-/// to the archiver's thread. See "The audit" in docs/architecture/remote-archive.md.
+/// to the archiver's thread. See "The audit" in docs/architecture/archive.md.
 final class ArchiveAudit {
     enum Finding {
         /// The archive lacks what this member has delivered, as after it was emptied or its volume was unmounted.

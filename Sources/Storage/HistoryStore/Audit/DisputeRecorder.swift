@@ -2,7 +2,7 @@ import StateStore
 import StorageFiles
 
 /// Leaves a `disputed` record in an archive once its proof is certain. Confined to the archiver's thread. See "Disputes"
-/// in docs/architecture/remote-archive.md.
+/// in docs/architecture/archive.md.
 final class DisputeRecorder {
     /// The proof for a record that is yet to be added.
     enum Proof: Sendable {

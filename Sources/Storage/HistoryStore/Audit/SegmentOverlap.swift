@@ -6,7 +6,7 @@ import StorageFiles
 ///
 /// A member that applies entries again after a crash leaves such a pair, and its files agree. If they do not, two
 /// copies of the cluster have written to one archive, and the timeline cannot be restored. See "Two histories" in
-/// docs/architecture/remote-archive.md.
+/// docs/architecture/archive.md.
 struct SegmentOverlap: Hashable, Sendable {
     let earlier: ArchiveListing.Entry
     let later: ArchiveListing.Entry

@@ -1,7 +1,7 @@
 import StorageFiles
 
 /// The `disputed` records of one directory of an archive, and the choices that end them. Does no I/O. See "Disputes" in
-/// docs/architecture/remote-archive.md.
+/// docs/architecture/archive.md.
 package struct Disputes: Sendable {
     private var records: [(choice: UInt64, timeline: Timeline, index: UInt64)] = []
     private(set) var lastChoice: UInt64 = 0

@@ -3,7 +3,7 @@ import StateStore
 import StorageFiles
 
 /// The timelines of a remote archive according to its names, and the rule for what a founder does with them. Does no
-/// I/O. See docs/architecture/remote-archive.md.
+/// I/O. See docs/architecture/archive.md.
 package struct RemoteListing: Sendable {
     package struct Target: Equatable, Sendable {
         package let timeline: Timeline

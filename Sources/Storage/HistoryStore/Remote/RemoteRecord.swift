@@ -1,7 +1,7 @@
 import StorageFiles
 
 /// An empty file in an archive, whose name is all that it says. A directory has only `disputed`. See
-/// docs/architecture/remote-archive.md#records.
+/// docs/architecture/archive.md#records.
 package enum RemoteRecord: Hashable, Sendable {
     case newArchive
     /// When `by` replaced the other timeline, or a person chose it, the other ended at this index.

@@ -3,7 +3,7 @@ import StateStore
 import StorageFiles
 
 /// Adds a member's `timeline` record to a remote archive. Confined to the archiver's thread. See "Records" in
-/// docs/architecture/remote-archive.md.
+/// docs/architecture/archive.md.
 final class TimelineRecords {
     private let host: ArchiverHost
     private var job: ArchiverJob<Timeline>?

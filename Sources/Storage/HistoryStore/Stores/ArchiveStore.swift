@@ -4,7 +4,7 @@ import StorageFiles
 /// The storage that holds an archive: a directory, a remote of rclone, or a shell command.
 ///
 /// A store only moves files. The rules that keep an archive restorable are above it, in `Delivery` and `ArchiveAudit`,
-/// and are the same for all stores. All calls block. See "Stores" in docs/architecture/remote-archive.md.
+/// and are the same for all stores. All calls block. See "Stores" in docs/architecture/archive.md.
 package protocol ArchiveStore {
     /// The archive's directory, or what stands for it in messages.
     var path: String { get }

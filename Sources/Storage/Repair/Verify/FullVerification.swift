@@ -401,8 +401,8 @@ package final class FullVerification {
         guard try model.members() == reader.stateReader.members() else {
             return report(directory.stateDatabase, "table members", "the members differ from those in the log")
         }
-        // A file written before the history had a size limit may retain more events. So may one whose `forget` was applied
-        // by 1.3.
+        // A file may retain more events than the replay: one that was written without a limit on their size, or one
+        // whose `forget` was applied by 1.3.
         guard state.forgetting == Forgetting(), let stored = try reader.stateReader.oldestEvent() else {
             isVerifiedByReplay = true
             return

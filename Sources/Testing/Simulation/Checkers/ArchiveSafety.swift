@@ -68,7 +68,7 @@ struct ArchiveSafety {
             !other.isTorn && other.timeline == timeline && !zip(other.log, log).allSatisfy { $0 == $1 }
         }
         // A member compares only with segments that overlap its file. See "Old volumes" in
-        // docs/architecture/remote-archive.md.
+        // docs/architecture/archive.md.
         let mayContradict =
             mayContradict || contradicted.values.allSatisfy { file.end <= $0.name.start }
             || contradicted.values.allSatisfy(\.name.isBase)
