@@ -63,11 +63,11 @@ struct DocumentationTests {
     }
 
     /// A promise is a list item with a bold beginning. `citedNamesExist` looks for the tests.
-    @Test("Every promise names a test in docs/testing.md")
+    @Test("Every promise in docs/promises.md names a test")
     func promisesNameTheirTests() throws {
         let promises = try SourceTree.text("docs/promises.md").matches(of: /\n- \*\*(.+?)\.?\*\*/).map(\.1)
-        let sections = try SourceTree.text("docs/testing.md").components(separatedBy: "\n## ")
-        let table = try #require(sections.first { $0.hasPrefix("The promises") })
+        let sections = try SourceTree.text("docs/promises.md").components(separatedBy: "\n## ")
+        let table = try #require(sections.first { $0.hasPrefix("The tests") })
         #expect(!promises.isEmpty && table.matches(of: /\n\| (.+?) \| `\w+Tests\.\w+`/).map(\.1) == promises)
     }
 
