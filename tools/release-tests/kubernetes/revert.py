@@ -1,4 +1,4 @@
-"""Undoes bad changes on real nodes with the commands of docs/kube-revert.md. Usage: revert.py ARTIFACTS [SCENARIO...]"""
+"""Undoes bad changes on real nodes with the commands of docs/kubernetes-undo.md. Usage: revert.py ARTIFACTS [SCENARIO...]"""
 import json
 import subprocess
 import sys
@@ -123,11 +123,11 @@ class Shop:
         return self.run("etclitectl kube changed --since 10m -n shop")
 
     def revert(self, flags="--wait 2s", **options):
-        return self.run(f"{code_blocks('docs/kube-revert.md', 'Put it back')[0].strip()} {flags}", **options)
+        return self.run(f"{code_blocks('docs/kubernetes-undo.md', 'Put it back')[0].strip()} {flags}", **options)
 
 
 def script_command(wait):
-    return code_blocks("docs/kube-revert.md", "Without kubectl")[0].replace("--script", f"--wait {wait} --script")
+    return code_blocks("docs/kubernetes-undo.md", "Without kubectl")[0].replace("--script", f"--wait {wait} --script")
 
 
 def from_history(shop):

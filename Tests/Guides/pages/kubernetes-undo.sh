@@ -23,3 +23,22 @@ await_end_of_burst
     await prints web etclitectl get --prefix /registry/replicasets/
     put_pod xq925
 } &
+
+# Arguments: the field manager and the image.
+put_deployment() {
+    put_object deployments/shop/web apps/v1 Deployment ",\"managedFields\":[{\"manager\":\"$1\"}]" \
+        ",\"spec\":{\"template\":{\"spec\":{\"containers\":[{\"name\":\"web\",\"image\":\"$2\"}]}}}"
+}
+
+# The examples of a bad change have a store of their own, without the deletions.
+before() {
+    case $1 in
+    *'kube changed'*)
+        stop_member
+        rm -r /var/lib/etclite
+        start_member
+        put_deployment helm web:1
+        put_deployment kubectl-set web:2
+        ;;
+    esac
+}
