@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks the invariants of docs/architecture/remote-archive.md with real members and rclone. Needs an unoptimized build.
+"""Checks the invariants of docs/architecture/archive.md with real members and rclone. Needs an unoptimized build.
 
 The scenarios whose rules hold for --archive-dir run with a directory too. SEED repeats the random one.
 """

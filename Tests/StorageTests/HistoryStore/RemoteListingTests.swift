@@ -10,7 +10,7 @@ extension RemoteListing {
     fileprivate init(names: [String]) { self.init(ArchiveListing(names: names)) }
 }
 
-/// The rules of docs/architecture/remote-archive.md on names alone. Tests/Models/remote_archive.py has real members.
+/// The rules of docs/architecture/archive.md on names alone. Tests/Models/remote_archive.py has real members.
 @Suite struct RemoteListingTests {
     private let a = Timeline(cluster: ClusterID(0xAAAA_AAAA_AAAA), number: 1)
     private let b = Timeline(cluster: ClusterID(0xBBBB_BBBB_BBBB), number: 2)

@@ -117,7 +117,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The member's keys are sound, but its file has data that nothing refers to. Rebuild it with etcliteutl compact.
-          runbook_url: '{{ $externalLabels.runbook_base }}docs/recovery.md#the-scrub'
+          runbook_url: '{{ $externalLabels.runbook_base }}docs/repair.md#the-scrub'
       - alert: EtcliteWALPinned
         expr: max by (job, instance) (etclite_wal_pinned_bytes) > 256 * 1024 * 1024
         for: 15m

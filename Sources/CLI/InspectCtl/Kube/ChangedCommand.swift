@@ -4,7 +4,7 @@ import History
 import Kubernetes
 import Presentation
 
-/// `etclitectl kube changed`. See docs/kube-revert.md.
+/// `etclitectl kube changed`. See docs/kubernetes-undo.md.
 enum ChangedCommand {
     static let command = Command(
         name: "changed", usage: "Lists what people and pipelines changed, by field and field manager",

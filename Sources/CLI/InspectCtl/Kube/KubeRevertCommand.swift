@@ -6,7 +6,7 @@ import Presentation
 import ProcessSupport
 import Recovery
 
-/// `etclitectl kube revert`: shows a preview, asks, patches, and checks the outcome. See docs/kube-revert.md.
+/// `etclitectl kube revert`: shows a preview, asks, patches, and checks the outcome. See docs/kubernetes-undo.md.
 struct KubeRevertCommand {
     static let command = Command(
         name: "revert", usage: "Puts back the fields that people and pipelines changed",

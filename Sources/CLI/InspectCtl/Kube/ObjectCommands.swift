@@ -7,7 +7,7 @@ import OperatorText
 import Presentation
 import Recovery
 
-/// `etclitectl kube get` and `kube history`. See "The past of a Kubernetes object" in docs/history.md.
+/// `etclitectl kube get` and `kube history`. See "The past of an object" in docs/kubernetes-undo.md.
 enum ObjectCommands {
     private static let displayFlags = [
         Flag("show-secrets", kind: .bool, usage: "show the data of Secrets"),

@@ -7,7 +7,7 @@ import Presentation
 import ProcessSupport
 import Recovery
 
-/// `etclitectl kube undelete`: shows a preview, asks, writes, and checks the outcome. See docs/undelete.md.
+/// `etclitectl kube undelete`: shows a preview, asks, writes, and checks the outcome. See docs/kubernetes-undo.md.
 final class UndeleteCommand {
     static let command = Command(
         name: "undelete", usage: "Undoes the deletions of a time, or that of one object",

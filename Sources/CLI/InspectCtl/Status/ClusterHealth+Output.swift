@@ -62,7 +62,7 @@ extension ClusterHealth {
 
     private var backupLine: String {
         if archives.isEmpty, unseen.isEmpty, !readings.isEmpty {
-            return "Continuous backup: not configured (see docs/bucket.md)"
+            return "Continuous backup: not configured (see docs/archive.md)"
         }
         return "Data at risk if all disks are lost: \(loss). Automatic restore: \(automaticRestore.text)."
     }

@@ -38,7 +38,7 @@ struct Problem: Equatable {
             case .writesStalled: "docs/runbooks/out-of-service.md"
             case .alarm: "docs/runbooks/nospace-alarm.md"
             case .corruptionFound: "docs/runbooks/bad-disk.md"
-            case .unusedData: "docs/recovery.md#the-scrub"
+            case .unusedData: "docs/repair.md#the-scrub"
             case .walPinned: "docs/runbooks/growing-wal.md"
             case .certificateExpires: "docs/securing.md#rotate-certificates"
             case .archiveBehind, .archiveFailing, .archiveNotRestorable, .archiveConflict:

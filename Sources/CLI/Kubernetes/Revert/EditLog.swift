@@ -2,7 +2,7 @@ import GoCompat
 import History
 
 /// Collects the writes to objects, and separates those that `kube revert` undoes from those that it leaves.
-/// See docs/kube-revert.md.
+/// See docs/kubernetes-undo.md.
 package struct EditLog {
     private let prefix: String
     private let selection: DeletionSelection

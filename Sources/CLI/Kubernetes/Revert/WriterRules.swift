@@ -1,4 +1,4 @@
-/// The rules that tell the writes of people and pipelines from those of controllers. See docs/kube-revert.md.
+/// The rules that tell the writes of people and pipelines from those of controllers. See docs/kubernetes-undo.md.
 ///
 /// Kubernetes does not record the difference, so each rule is a guess. A single guess can only keep `kube revert` from
 /// undoing a write; it takes two that agree to hide one from `kube changed`.

@@ -3,7 +3,7 @@ import History
 import NIOCore
 import ReplicaRuntime
 
-/// Writes the metrics of the history and the archive. docs/recovery.md has alert rules for them.
+/// Writes the metrics of the history and the archive. docs/archive.md has alert rules for them.
 package struct HistoryMetrics {
     let status: ArchiverStatus
     /// In nanoseconds since 1970 UTC.

@@ -11,7 +11,7 @@ import StateTransfer
 import StorageFiles
 import V2Store
 
-/// Saves what is readable in a corrupt state database as a backup, and determines what is lost. See docs/recovery.md.
+/// Saves what is readable in a corrupt state database as a backup, and determines what is lost. See docs/repair.md.
 ///
 /// The steps are: copy the rows of all valid pages; repeat the recorded outcomes of the history, which do not depend on
 /// lost keys; compare the result with the recorded state hash; and only if it matches, apply the rest of the committed
