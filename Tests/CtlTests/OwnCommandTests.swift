@@ -17,7 +17,10 @@ struct OwnCommandTests {
         await etcdctl(words(line), flags: [], environment: ["ETCDCTL_API": api], program: program)
     }
 
-    private func words(_ line: String) -> [String] { line.matches(of: /'([^']*)'|\S+/).map { String($0.1 ?? $0.0) } }
+    /// Without a redirection.
+    private func words(_ line: String) -> [String] {
+        Array(line.matches(of: /'([^']*)'|\S+/).map { String($0.1 ?? $0.0) }.prefix { $0 != ">" })
+    }
 
     /// The lines between a heading and the next empty line, without their indentation.
     private func section(_ heading: String, in page: String) -> [String] {
@@ -36,7 +39,8 @@ struct OwnCommandTests {
             #expect(manual.contains("\n\(example)\n"))
             // The command checks its arguments, and then fails at the cluster or the files.
             let line = example.replacing("etclitectl", with: "--endpoints nowhere://x").replacing(
-                "/var/lib", with: "/nowhere")
+                "/var/lib", with: "/nowhere"
+            ).replacing(/config\.jsonl|backup\.db/, with: "/nowhere")
             let outcome = await run(line)
             #expect(outcome.err.contains("nowhere"), "\(example)")
         }

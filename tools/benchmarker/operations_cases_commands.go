@@ -30,6 +30,7 @@ func commandSuite() suite {
 			}
 		}},
 		{"du", scan(1).oursOnly(), ctlPrinting("du /keys/ -w json", `"keys":%d`)},
+		{"dump", scan(1).oursOnly(), ctl("dump /keys/", keyMark)},
 		{"ls", scan(1).oursOnly(), utl("ls /keys/ --v3", keyMark)},
 		{"ls -l", scan(1).oursOnly(), utl("ls /keys/ --v3 -l", keyMark)},
 		{"ls -l -w json", scan(1).oursOnly(), utl("ls /keys/ --v3 -l -w json", `"key"`)},
@@ -54,6 +55,7 @@ func historySuite() suite {
 		{"history", scan(1).oursOnly(), ctl("history /keys/ --prefix --since @PAST", keyMark)},
 		{"history -w json", scan(1).oursOnly(), ctl("history /keys/ --prefix --since @PAST -w json", `"key"`)},
 		{"diff", scan(1).oursOnly(), ctl("diff /keys/ --from @PAST", keyMark)},
+		{"dump --at", scan(1).oursOnly(), ctl("dump /keys/ --at @PAST", keyMark)},
 		{"ls --at", scan(1).oursOnly(), utl("ls /keys/ --v3 --at @PAST", keyMark)},
 		{"revert", once(1).oursOnly(), revert("/keys/")},
 	}}

@@ -23,8 +23,11 @@ extension UsageReport {
         func json(_ amount: Amount, of prefix: [UInt8]) -> JSONValue {
             (["prefix": JSONBytes(prefix)] as JSONValue).adding(json(amount))
         }
+        func list(hasKeys: Bool) -> [JSONValue] {
+            groups.filter { ($0.amount.keys > 0) == hasKeys }.map { json($0.amount, of: $0.prefix) }
+        }
         return json(total, of: prefix).adding([
-            "groups": groups.map { json($0.amount, of: $0.prefix) }, "other": json(other),
+            "groups": list(hasKeys: true), "other": json(other), "deletedGroups": list(hasKeys: false),
         ])
     }
 }

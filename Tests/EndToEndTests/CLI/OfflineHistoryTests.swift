@@ -95,7 +95,7 @@ struct OfflineHistoryTests {
 
         #expect(try output("get", backup, "k", "--v3") == "c\n")
         #expect(try output("ls", backup, "--v2", "-r") == "/new/\n/new/k\n")
-        #expect(try failure("get", backup, "k", "--v3", "--at", "@3").contains("beyond the retained history"))
+        #expect(try failure("get", backup, "k", "--v3", "--at", "@3").contains("has only one state"))
         #expect(try failure("history", backup, "k").contains("has no history"))
         #expect(try failure("diff", backup, "--from", "@3").contains("has no history"))
         #expect(

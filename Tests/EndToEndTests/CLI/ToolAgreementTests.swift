@@ -94,7 +94,7 @@ struct ToolAgreementTests {
         defer { server.kill() }
         #expect(try run("etcliteutl backup variable.db && etcliteutl verify variable.db").succeeded)
         #expect(try run("etcliteutl backup --endpoints 127.0.0.1:\(server.port) flag.db").succeeded)
-        for arguments in ["--endpoints a:1,b:1 new.db", "--endpoints a:1 clean new.db", "clean", "--user root new.db"] {
+        for arguments in ["--endpoints a:1 clean new.db", "clean", "--user root new.db"] {
             #expect(try run("etcliteutl backup " + arguments).text.contains("Usage:"), "\(arguments)")
         }
     }

@@ -168,8 +168,10 @@ struct DumpTests {
         try store.delete("/gone/k")
         let rows = ["/hot/ 1 7 20", "/big/ 1 16 0", "/gone/ 0 0 16"]
         func usage(_ arguments: String...) throws -> [String] {
-            try InspectOutput(port: store.server.port, ["du"] + arguments).rows(
-                "groups", "prefix", "keys", "bytes", "oldRevisionBytes")
+            let output = try InspectOutput(port: store.server.port, ["du"] + arguments)
+            return try ["groups", "deletedGroups"].flatMap {
+                try output.rows($0, "prefix", "keys", "bytes", "oldRevisionBytes")
+            }
         }
         try shell("etcliteutl backup backup.db")
         #expect(try usage() == rows && usage("--source", store.testDir("backup.db")) == rows)

@@ -41,6 +41,7 @@ struct LiveHistoryAccessTests {
         let diff = try member.inspect("--user", "alice:a", "diff", "--from", "@5")
         #expect(try diff.changes() == ["deleted /app/_hidden 1 -", "deleted /app/k 1 -"])
         #expect(try member.inspect("--user", "alice:a", "du").rows("groups", "prefix").isEmpty)
+        #expect(try member.inspect("--user", "alice:a", "du").rows("deletedGroups", "prefix") == ["/app/"])
         #expect(try member.inspect("--user", "root:r", "du").rows("groups", "prefix") == ["/z-secret"])
         #expect(try member.inspect("--user", "root:r", "top", "--duration", "1ms").run.succeeded)
         for denied in [

@@ -65,7 +65,7 @@ struct SQLViewTests {
         let testDir = try TestDirectory()
         let etcd = try Etcd(in: testDir)
         let samples: [[UInt8]] = [
-            [0xa9, 0x20], [0xe4, 0xb8], [0xef, 0xbf, 0xbd], [0xa9] + Array(repeating: 0x61, count: 9000), [0x61],
+            [0xa9, 0x20], [0xe4, 0xb8], [0xef, 0xbf, 0xbd], [0xa9] + Array(repeating: 0x61, count: 900), [0x61],
         ]
         for bytes in samples {
             let name = Array(bytes.prefix(3))

@@ -17,8 +17,7 @@ struct DiffCommand: AsyncParsableCommand {
             the first, and --to is for the second. To compare a source with a cluster, use etclitectl diff --source.
             """
     ).withExamples(
-        "monday.db tuesday.db /config/ --brief", "/var/lib/etclite /config/ --from '10m ago'",
-        "/mnt/archive --from @100 --to @200")
+        "monday.db tuesday.db /config/ --brief", "/var/lib/etclite /config/ --from '10m ago'")
 
     @OptionGroup var target: KeySource
 

@@ -62,7 +62,7 @@ package enum InspectCommands {
 
             <when> is \(Moment.syntax).
             """,
-        examples: ["/config/ --from '10m ago'", "--from @100 --to @200", "/config/ --source backup.db --brief"],
+        examples: ["/config/ --from '10m ago'", "/config/ --source backup.db --brief"],
         flags: [
             Flag("from", kind: .string(), usage: "the earlier point in time"),
             Flag("brief", kind: .bool, usage: "print one line for each key, without the values"),
@@ -78,13 +78,12 @@ package enum InspectCommands {
         argumentsUsage: "[options] [prefix]",
         description: """
             Prints the keys of one revision in byte order, as one JSON object per line. The cluster may be etcd. Kubernetes
-            Secrets are not hidden. `etclitectl load` writes such a file to a cluster.
+            Secrets are not hidden. `etclitectl load` writes such a file to a cluster. For a backup, give --source.
 
             <when> is \(Moment.syntax).
             """,
         examples: [
-            "/config/ > config.jsonl", "/config/ --source backup.db > config.jsonl",
-            "/registry/ --at '1h ago' --into cluster.db",
+            "/config/ > config.jsonl", "/registry/ --at '1h ago' --into cluster.db",
         ],
         flags: [
             Flag("at", kind: .string(), usage: "dump the keys as they were at <when>"),
