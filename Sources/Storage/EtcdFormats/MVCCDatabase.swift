@@ -75,17 +75,17 @@ package struct MVCCDatabase {
         /// The number of changes in the file.
         package private(set) var count: Int = 0
         private var changes: ChangeIterator
+        /// Only of the live keys whose lease is gone, because all keys may not fit in memory.
         private var latestChanges: [[UInt8]: ChangeIterator.ChangeKey] = [:]
-        private let leases: Set<Int64>
 
         fileprivate init(_ file: BoltFile, leases: Set<Int64>) throws(StorageError) {
             compacted = try MVCCDatabase.compacted(in: file)
             // Compaction may have removed the latest change.
             revision = compacted
-            self.leases = leases
             changes = try ChangeIterator(file)
             while let (changeKey, change) = try changes.next() {
-                latestChanges[Array(change.key)] = changeKey.isDeletion ? nil : changeKey
+                let hasLostLease: Bool = !changeKey.isDeletion && change.lease != 0 && !leases.contains(change.lease)
+                latestChanges[Array(change.key)] = hasLostLease ? changeKey : nil
                 revision = max(revision, changeKey.revision)
                 count += 1
             }
@@ -103,7 +103,7 @@ package struct MVCCDatabase {
                 if changeKey.isDeletion, key.isEmpty { continue }
                 if changeKey.isDeletion { return KeyValue(key: key, modified: changeKey.revision) }
                 // A live key must not refer to a lease that is gone, but an earlier state may.
-                let hasLostLease = latestChanges[key] == changeKey && !leases.contains(change.lease)
+                let hasLostLease = latestChanges[key] == changeKey
                 return KeyValue(
                     key: key, value: Array(change.value), created: change.createRevision, modified: change.modRevision,
                     version: change.version, lease: hasLostLease ? 0 : change.lease)

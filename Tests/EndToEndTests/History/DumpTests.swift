@@ -53,9 +53,9 @@ struct DumpTests {
     }
 
     @Test func largeValuesAfterManySmallOnesAreSentFewTimes() throws {
-        try store.put(Dictionary(uniqueKeysWithValues: (1000..<1600).map { ("/a/\($0)", "") }))
+        try store.put(Dictionary(uniqueKeysWithValues: (1000..<4000).map { ("/a/\($0)", "") }))
         for number in 10..<40 { _ = try store.v3.put("/b/\(number)", String(repeating: "x", count: 1_000_000)) }
-        #expect(try shell("etclitectl dump | wc -l") == "630\n")
+        #expect(try shell("etclitectl dump | wc -l") == "3030\n")
         let sent = try shell(
             "curl -s --noproxy '*' $ETCDCTL_ENDPOINTS/metrics | sed -n 's/^etcd_network_client_grpc_sent_bytes_total //p'"
         )
