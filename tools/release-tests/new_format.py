@@ -5,6 +5,7 @@ Some kills need failpoints, which only a build for the tests has. With another b
 
 import contextlib
 import signal
+import subprocess
 
 from two_builds import (NEW, OLD, SHORT_LOG, WORK, LoadedCluster, Member, Recorder, Unavailable, cleanup, initial_cluster,
                         make_leader, query, restore, run, start_cluster, step, wait)
@@ -112,7 +113,10 @@ class RollingUpgrade(LoadedCluster):
             control = [NEW / "etclitectl", "--endpoints", b.url]
             wait("the history", lambda: "wrong" in run(*control, "history", "app/setting", *source))  # noqa: B023
             assert "right" in run(*control, "history", "app/setting", *source)
-            run(*control, "revert", "app/", "--to", f"@{self.good}", "--force", "--yes", *source)
+            revert = [*control, "revert", "app/", "--to", f"@{self.good}", "--force", *source]
+            # One member may archive the end before another has archived what the first one lacks.
+            wait("an archive without a gap", lambda: subprocess.run([*revert, "--dry-run"], capture_output=True).returncode == 0)  # noqa: B023
+            run(*revert, "--yes")
             assert "right" in run(*control, "get", "app/setting")
             a.put("app/setting", "wrong")
         for member in self.members:
