@@ -80,7 +80,10 @@ struct DumpTests {
         // What it cannot list has not been deleted, and can be overwritten.
         try shell("etcliteutl backup data old.db; ETCDCTL_API=2 etclitectl -u root:r rm /app/a")
         #expect(
-            try shell("etclitectl diff --v2 --source old.db --brief --user alice:a 2>/dev/null") == "deleted  /app/a\n")
+            try shell("etclitectl diff /app --v2 --source old.db --brief --user alice:a 2>/dev/null")
+                == "deleted  /app/a\n")
+        try shell.expect(
+            "etclitectl diff --v2 --source old.db --exit-code --user alice:a", exits: 2, saying: "may not read /secret")
         try shell.write(#"{"key":"/app/_hidden","value":"2"}"#, to: "file")
         try shell.expect("etclitectl load file --v2 --force --yes --user alice:a", exits: 0, saying: "Done: 1 changed.")
     }

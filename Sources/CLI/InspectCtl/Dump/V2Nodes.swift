@@ -5,6 +5,7 @@ import History
 import InspectProto
 import MVCC
 import OperatorText
+import Presentation
 
 /// Reads the v2 nodes of a cluster: exactly from etclite, and otherwise as far as the v2 API shows them.
 final class V2Nodes {
@@ -117,11 +118,14 @@ final class V2Nodes {
         return states
     }
 
-    /// Whether a node that the pages lack exists all the same, or may.
+    /// Whether a node that the pages lack exists all the same. Throws if the user may not find out, so that a comparison
+    /// does not pass for lack of permission.
     func hides(_ path: [UInt8]) async throws -> Bool {
         guard isFiltered else { return false }
         do { return try await api.get(path).node != nil } catch UnexpectedResponse.etcdError(Self.unauthorized, _, _, _)
-        { return true }
+        {
+            throw CommandError(v3: "you may not read \(KeyFormat.format(path)); name a directory that you may read")
+        }
     }
 
     /// The present v2 index.
