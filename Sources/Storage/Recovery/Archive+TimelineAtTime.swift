@@ -28,10 +28,22 @@ extension Archive {
         // A timeline that began after the chosen one may have replaced it, and have been idle since.
         let isOnlyOne: Bool = begun.dropLast().allSatisfy { $0.end.time < time && $0.start.time <= chosen.start.time }
         guard isOnlyOne, spans.allSatisfy({ !$0.isLater || hasKnownStart($0, among: spans) }) else { return nil }
+        // Nothing tells when a restore was made. Until the first entry after it, the timeline that it cut short may have
+        // been the cluster's.
+        let hasDiscarded: Bool = begun.dropLast().contains { $0.end.time > chosen.start.time }
+        guard !hasDiscarded || (try? hasOwnEntry(chosen, by: time)) == true else { return nil }
         guard source.records != nil else { return chosen.timeline }
         guard let latest, latest.index == nil else { return nil }
         let isKept: Bool = spans.contains { $0.timeline == latest.timeline && $0.isLater }
         return isKept || latest.timeline == chosen.timeline ? chosen.timeline : nil
+    }
+
+    private func hasOwnEntry(_ span: Span, by time: Int64) throws -> Bool {
+        guard time < span.end.time else { return span.end.time > span.start.time }
+        let files: ArchivedTimeline = span.files
+        let history: RecordedHistory = try files.open(files.range(around: .time(time), in: .v3), withBases: false)
+            .history
+        return try history.position(at: history.index(at: .time(time), in: .v3)).time > span.start.time
     }
 
     /// Whether a timeline starts empty, or at a state of another. One that was pruned does not show how far back its

@@ -75,13 +75,14 @@ struct PointInTimeRestoreTests {
             try Program.etcliteutl("restore", "--archive", testDir("archive"), "--to", time, "--dry-run")
         }
         let old = try live(in: "old", writing: ["early", "kept", "given up", "given up too"])
+        let beforeRestore = try Run("date", ["-u", "+%FT%T.%NZ"]).text.trimmingCharacters(in: .newlines)
         _ = try succeed("restore", "--archive", testDir("archive"), "--to", "@3", "--data-dir", testDir("new"))
-        let new = try live(in: "new", writing: ["later"])
-        for (time, revision) in [(old[0], "2"), (try #require(new.last), "1000000004")] {
+        let new = try live(in: "new", writing: ["later", "last"]).suffix(2)
+        for (time, revision) in zip([old[0]] + new, ["2", "1000000004", "1000000005"]) {
             let run = try restore(to: time)
             #expect(run.succeeded && run.text.contains(" \(revision), bumped"), "\(run.text)")
         }
-        #expect(try restore(to: old[2]).text.contains("has 2 timelines"))
+        for time in [old[2], beforeRestore] { #expect(try restore(to: time).text.contains("has 2 timelines")) }
     }
 
     @Test(arguments: [SIGINT, SIGTERM, SIGHUP, SIGPIPE])
