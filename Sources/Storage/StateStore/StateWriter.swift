@@ -32,8 +32,8 @@ package final class StateWriter {
     package internal(set) var budget = SpaceBudget.unlimited
     /// Stored by each flush. Nil leaves the stored one to become outdated.
     package var quotaRecord: QuotaRecord?
-    /// Whether the member has `MarkerFile.newCluster`, so that any rows of format 1 are from an import.
-    package var isOfNewCluster: Bool = false
+    /// Whether the rows of format 1 may be from an import, so that the change of format must read them all.
+    package var mayHaveImportedRows: Bool = false
     /// Is told when a checkpoint begins and ends, so that idle readers can get out of its way.
     package var onCheckpoint: (_ isRunning: Bool) -> Void = { _ in }
     /// The frame at which a reader blocked the last checkpoint.
@@ -210,7 +210,7 @@ package final class StateWriter {
             try Migrator.apply(migration, to: connection)
             Failpoint.hit("tree.migrated")
         }
-        if isOfNewCluster, state.format < FormatVersion.second, format >= FormatVersion.second {
+        if mayHaveImportedRows, state.format < FormatVersion.second, format >= FormatVersion.second {
             try ImportedLiterals.classify(in: connection)
         }
         if format > inserters.format { inserters = try StateInserters(connection, format: format) }

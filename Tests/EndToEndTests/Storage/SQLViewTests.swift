@@ -78,8 +78,8 @@ struct SQLViewTests {
         etcd.stop()
         try #require(try Program.etcliteutl("restore", testDir("etcd"), "--into", testDir("data")).succeeded)
         try Server(testDir("data")).stop()
-        func rows(_ sql: String) throws -> [Substring] {
-            try Program.sqlite3(testDir("data/member/tree.db"), sql).text.split(separator: "\n")
+        func rows(_ sql: String, in directory: String = "data") throws -> [Substring] {
+            try Program.sqlite3(testDir(directory + "/member/tree.db"), sql).text.split(separator: "\n")
         }
         let expected: [Substring] = [
             "a|a", "X'A920'|X'A920'", "X'A96161'|X'A96161", "X'E4B8'|X'E4B8'", "\u{FFFD}|\u{FFFD}",
@@ -95,5 +95,8 @@ struct SQLViewTests {
         let below = try #require(guide.firstMatch(of: /below a directory.*\n(select .*)/)).1
         #expect(try rows(String(below)).count == 2 * samples.count)
         #expect(try Program.etcliteutl("verify", testDir("data")).succeeded)
+
+        try #require(try Program.etcliteutl("replay", testDir("data"), "--into", testDir("replayed")).succeeded)
+        #expect(try rows("select key, substr(value, 1, 8) from v3_keys order by raw_key", in: "replayed") == expected)
     }
 }

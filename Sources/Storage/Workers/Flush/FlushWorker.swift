@@ -490,7 +490,7 @@ package final class FlushWorker: @unchecked Sendable {
         }
         if isExemptFromCap { store.quotaRecord?.isExempt = true }
         if buffer.state.format > store.state.format {
-            store.isOfNewCluster = MarkerFile.newCluster.exists(in: settings.directory)
+            store.mayHaveImportedRows = MarkerFile.newCluster.exists(in: settings.directory)
         }
         var removedHash = StateHash()
         let result = try attempt { () throws(StorageError) in
