@@ -97,4 +97,14 @@ struct LoadTests {
             "etclitectl load file --v2 --yes --force", exits: 1, saying: "1 created, 1 changed, 1 conflict, 2 skipped")
         #expect(try store.nodes() == ["/kind": "/", "/value": "new", "/session-b": "2"])
     }
+
+    @Test func v2PrefixBelowATTLIsSkippedToo() throws {
+        try write(["/locks/sub/a": "1", "/locks-b/c": "2"], #"{"key":"/locks","dir":true,"ttl":9}"#)
+        for prefix in ["/locks/sub", "/locks"] {
+            try shell.expect(
+                "etclitectl load file --v2 --yes --prefix \(prefix) --dest-prefix /", exits: 0, saying: "1 skipped")
+        }
+        try shell("etclitectl load file --v2 --yes --prefix /locks-b --dest-prefix /")
+        #expect(try store.nodes() == ["/c": "2"])
+    }
 }

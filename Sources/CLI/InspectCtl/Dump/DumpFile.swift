@@ -22,6 +22,8 @@ struct DumpFile {
     private(set) var space: KeySpace
     /// The number of keys outside `--prefix`.
     private(set) var omitted: Int = 0
+    /// Whether `--prefix` is a v2 directory with a TTL, or lies below one. The plan may lack that directory.
+    private(set) var isBelowTTL: Bool = false
 
     /// - Parameters:
     ///   - path: `-` for standard input.
@@ -58,6 +60,7 @@ struct DumpFile {
                 mover = Mover(move, in: self.space)
             }
             try add(line, number: number, as: mover?.destination(of: line.key))
+            if line.isDirectory, line.expires, mover?.isWithin(line.key) == true { isBelowTTL = true }
         }
         if plan.count == 0, omitted > 0 {
             throw CommandError(
@@ -100,6 +103,11 @@ private struct Mover {
     init(_ move: DumpFile.Move, in space: KeySpace) {
         source = KeyArgument(move.prefix, isPrefix: true).keys(in: space)
         destination = move.destination.map { KeyArgument($0, isPrefix: true).keys(in: space).range.start }
+    }
+
+    /// Whether the prefix is this v2 directory, or lies below it.
+    func isWithin(_ directory: [UInt8]) -> Bool {
+        KeySelection(subtree: KeyArgument.path(directory)).contains(source.range.start)
     }
 
     /// Nil for a key outside the prefix.

@@ -132,7 +132,8 @@ final class LoadCommand {
     /// Compares the file with the cluster. The plan records each key that is not simply to be created.
     private func preview(_ report: RevertReport) async throws {
         var planner: LoadPlanner = LoadPlanner(
-            file.space, lastOverwritable: lastOverwritable ?? 0, dropsExpiry: flags.bool("without-expiry"))
+            file.space, lastOverwritable: lastOverwritable ?? 0, dropsExpiry: flags.bool("without-expiry"),
+            isBelowTTL: file.isBelowTTL)
         try await visitPages { entries in
             let keys: [[UInt8]] = entries.map(\.key)
             let states: [[UInt8]: KeyState] =

@@ -12,19 +12,23 @@ struct LoadPlanner {
     private let space: KeySpace
     private let lastOverwritable: Int64
     private let dropsExpiry: Bool
+    private let isBelowTTL: Bool
     /// The v2 files and expiring directories whose keys are prefixes of the last key, shortest first.
     private var prefixes: [LoadPlan.Entry] = []
 
-    /// - Parameter lastOverwritable: A key that was written after this revision or v2 index is a conflict.
-    init(_ space: KeySpace, lastOverwritable: Int64, dropsExpiry: Bool) {
+    /// - Parameters:
+    ///   - lastOverwritable: A key that was written after this revision or v2 index is a conflict.
+    ///   - isBelowTTL: Whether all keys were meant to vanish with a v2 directory.
+    init(_ space: KeySpace, lastOverwritable: Int64, dropsExpiry: Bool, isBelowTTL: Bool) {
         self.space = space
         self.lastOverwritable = lastOverwritable
         self.dropsExpiry = dropsExpiry
+        self.isBelowTTL = isBelowTTL
     }
 
     mutating func step(for entry: LoadPlan.Entry, current: KeyState?) throws(BelowFile) -> RevertStep {
         var step: RevertStep = RevertStep(entry, current: current)
-        if try inheritsExpiry(entry) || entry.expires {
+        if try inheritsExpiry(entry) || entry.expires || isBelowTTL {
             guard dropsExpiry else { return step.with(.expired) }
             step.losesExpiry = true
         }
