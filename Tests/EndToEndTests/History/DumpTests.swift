@@ -139,6 +139,7 @@ struct DumpTests {
                 + "\n")
         try shell.expect("etcliteutl diff old.db data /c --exit-code", exits: 0, saying: "No differences")
         try shell.expect("etcliteutl diff empty.db old.db /node --exit-code", exits: 1, saying: "added")
+        try shell.expect("etclitectl diff /node --source empty.db", exits: 0, saying: "add --v2")
         try shell.expect("etclitectl diff --from @2 --exit-code", exits: 1, saying: "added")
         try shell.expect("etclitectl diff --from @999 --exit-code", exits: 2, saying: "Error")
         try shell.expect("etcliteutl diff old.db data '' --from @1 --exit-code", exits: 2, saying: "one state")

@@ -78,7 +78,9 @@ extension KeyQuery {
             isEmpty = false
         }
         if isEmpty {
-            noteEmptyResult(hasKeys ? "No differences." : "Neither has a \(old.keys.space.name) key with this prefix.")
+            let hint: String = other.isCluster && old.keys.space == .v3 ? " For the v2 key tree, add --v2." : ""
+            noteEmptyResult(
+                (hasKeys ? "No differences." : "Neither has a \(old.keys.space.name) key with this prefix.") + hint)
         }
         return !isEmpty
     }
