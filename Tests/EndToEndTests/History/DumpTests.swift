@@ -62,6 +62,23 @@ struct DumpTests {
         #expect((30e6..<100e6).contains(try #require(Double(sent.dropLast()))))
     }
 
+    private func makeAliceReadOnlyApp() throws {
+        try shell(
+            """
+            etclitectl user add root:r; etclitectl user grant-role root root; etclitectl user add alice:a; etclitectl role add app
+            etclitectl role grant-permission app read /app/ --prefix; etclitectl user grant-role alice app; etclitectl auth enable
+            """)
+    }
+
+    @Test func comparisonDoesNotPassForLackOfPermission() throws {
+        try store.put(["/secret/a": "1"])
+        try makeAliceReadOnlyApp()
+        let diff = "etclitectl diff --from @1 --user alice:a"
+        try shell.expect(diff + " /secret/ --exit-code", exits: 2, saying: "may not read")
+        try shell.expect(diff + " /app/ --exit-code", exits: 0, saying: "No differences")
+        try shell.expect(diff + " /secret/", exits: 0, saying: "left out")
+    }
+
     @Test func userGetsOnlyTheV2NodesThatItMayRead() throws {
         for key in ["/app/a", "/app/_hidden", "/secret"] { _ = try store.v2.put(key, "1") }
         try shell(
@@ -77,8 +94,15 @@ struct DumpTests {
         #expect(try shell("etclitectl dump --v2 --user root:r").contains(/_hidden(?s).*\/secret/))
         #expect(try !shell.run("etclitectl dump --v2").text.contains("\"key\""))
 
+        try shell("etcliteutl backup data old.db; ETCDCTL_API=2 etclitectl -u root:r set /new/key 1")
+        for start in ["--source old.db", "--from @3"] {
+            let diff = "etclitectl diff --v2 \(start) --exit-code --user alice:a"
+            try shell.expect(diff + " /new", exits: 2, saying: "may not read /new")
+            try shell.expect(diff + " /app", exits: 0, saying: "No differences")
+        }
+
         // What it cannot list has not been deleted, and can be overwritten.
-        try shell("etcliteutl backup data old.db; ETCDCTL_API=2 etclitectl -u root:r rm /app/a")
+        try shell("ETCDCTL_API=2 etclitectl -u root:r rm /app/a")
         #expect(
             try shell("etclitectl diff /app --v2 --source old.db --brief --user alice:a 2>/dev/null")
                 == "deleted  /app/a\n")

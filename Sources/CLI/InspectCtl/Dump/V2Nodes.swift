@@ -122,6 +122,11 @@ final class V2Nodes {
     /// does not pass for lack of permission.
     func hides(_ path: [UInt8]) async throws -> Bool {
         guard isFiltered else { return false }
+        return try await exists(path)
+    }
+
+    /// Throws if the user may not read the node.
+    func exists(_ path: [UInt8]) async throws -> Bool {
         do { return try await api.get(path).node != nil } catch UnexpectedResponse.etcdError(Self.unauthorized, _, _, _)
         {
             throw CommandError(v3: "you may not read \(KeyFormat.format(path)); name a directory that you may read")

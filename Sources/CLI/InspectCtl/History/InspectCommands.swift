@@ -155,14 +155,17 @@ package enum InspectCommands {
                     usage: "diff needs --from, such as --from '10m ago', or a --source to compare with the cluster")
             }
         }
+        let isStrict: Bool = invocation.flags.bool("exit-code")
         let differs: Bool
         do {
             differs =
-                if let from { try await query.printDifferences(from: from, to: to, isBrief: isBrief) } else {
+                if let from {
+                    try await query.printDifferences(from: from, to: to, isBrief: isBrief, isStrict: isStrict)
+                } else {
                     try await query.printDifferences(from: nil, with: .cluster(invocation), at: nil, isBrief: isBrief)
                 }
-        } catch  where invocation.flags.bool("exit-code") { throw CommandError(v3: reason(for: error), status: 2) }
-        if differs, invocation.flags.bool("exit-code") { throw CommandError(text: "", status: 1) }
+        } catch  where isStrict { throw CommandError(v3: reason(for: error), status: 2) }
+        if differs, isStrict { throw CommandError(text: "", status: 1) }
     }
 
     @Sendable private static func writeDump(_ invocation: V3.Invocation) async throws {

@@ -12,7 +12,10 @@ extension KeyQuery {
     private static let differencesPerPage = 20_000
 
     /// Compares two points in time of one history.
-    package func printDifferences(from: Moment, to: Moment?, isBrief: Bool) async throws -> Bool {
+    ///
+    /// - Parameter isStrict: Whether to fail, rather than find no difference, if the user may read only some of the keys.
+    package func printDifferences(from: Moment, to: Moment?, isBrief: Bool, isStrict: Bool = false) async throws -> Bool
+    {
         let history = try await openHistory(from: from, to: to)
         if history.isInFuture(from) { errorLine("--from is in the future; check its date and time zone.") }
         let start = try await history.index(since: from)
@@ -33,10 +36,21 @@ extension KeyQuery {
                 isEmpty = false
             }
         }
+        if isEmpty, isStrict, history.isFiltered {
+            // In v2, the history of every user but root is filtered, for the hidden keys.
+            guard keys.space == .v2, case .cluster(let invocation) = source, let client = history as? HistoryClient
+            else {
+                throw CommandError(v3: "you may not read all keys with this prefix; name one that you may read")
+            }
+            _ = try await V2Nodes(client.connection, console: invocation.console).exists(Self.directory(of: keys))
+        }
         noteFiltering(history.isFiltered)
         if isEmpty { noteEmptyResult("No differences.") }
         return !isEmpty
     }
+
+    /// With the slash, a permission for `/directory/*` applies.
+    private static func directory(of keys: KeySelection) -> [UInt8] { keys.range.start + [UInt8(ascii: "/")] }
 
     /// Compares this query's source, as the earlier state, with another one. A nil moment is the last state.
     package func printDifferences(from: Moment?, with other: Source, at to: Moment?, isBrief: Bool) async throws -> Bool
@@ -78,6 +92,8 @@ extension KeyQuery {
             isEmpty = false
         }
         if isEmpty {
+            // Throws for a directory that the user may not read, and in which it would miss new nodes.
+            if new.keys.space == .v2 { _ = try await new.omits(Self.directory(of: new.keys)) }
             let hint: String = other.isCluster && old.keys.space == .v3 ? " For the v2 key tree, add --v2." : ""
             noteEmptyResult(
                 (hasKeys ? "No differences." : "Neither has a \(old.keys.space.name) key with this prefix.") + hint)
