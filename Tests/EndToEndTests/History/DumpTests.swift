@@ -79,6 +79,18 @@ struct DumpTests {
         try shell.expect(diff + " /secret/", exits: 0, saying: "left out")
     }
 
+    @Test func historyFailsIfItsPermissionEndsHalfway() throws {
+        let value = String(repeating: "v", count: 1 << 20)
+        for number in 1...6 { _ = try store.v3.put("/app/\(number)", value) }
+        try makeAliceReadOnlyApp()
+        // The command waits in its first page until the pipe is read.
+        try shell.expect(
+            """
+            { etclitectl history /app/ --prefix -w json --user alice:a; echo "status $?" >&2; } |
+                { head -c 1; etclitectl user revoke-role alice app --user root:r; cat; } >/dev/null
+            """, exits: 0, saying: "changed while the keys were being read\nstatus 1")
+    }
+
     @Test func userGetsOnlyTheV2NodesThatItMayRead() throws {
         for key in ["/app/a", "/app/_hidden", "/secret"] { _ = try store.v2.put(key, "1") }
         try shell(
