@@ -76,6 +76,7 @@ final class LoadCommand {
                 prefix: flags.string("prefix"),
                 destination: flags.given.contains("dest-prefix") ? flags.string("dest-prefix") : nil))
         cluster = TargetCluster(try await InspectClient(invocation, usesToken: file.space == .v3))
+        if file.space == .v3 { try await cluster.requireReachable() }
         nodes = file.space == .v2 ? try V2Nodes(cluster.connection, console: invocation.console) : nil
         if forceUntil == nil, flags.bool("force"),
             let first = try file.plan.entries(from: [], limit: PageLimit(items: 1)).first

@@ -63,6 +63,7 @@ extension V3.Invocation {
         let connection: InspectClient = try await InspectClient(self, usesToken: keys.space == .v3)
         let moment: Moment = moment ?? .latest
         if keys.space == .v2 { return try await v2Listing(of: keys, at: moment, on: connection) }
+        try await TargetCluster(connection).requireReachable()
         if moment == .latest { return try await RangeListing(keys, at: 0, on: connection) }
         // etcd has no history, but can answer this.
         if case .revision(let revision) = moment {

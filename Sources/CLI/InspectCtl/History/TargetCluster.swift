@@ -28,6 +28,12 @@ struct TargetCluster {
 
     func revision() async throws -> Int64 { try await status().revision }
 
+    /// Reports a wrong address or certificate within the timeout of an ordinary call. That of a page is much longer.
+    func requireReachable() async throws {
+        // The probe needs a quorum.
+        if !connection.isSerializable { _ = try await status() }
+    }
+
     /// Returns the states of those keys that exist.
     ///
     /// - Parameter revision: 0 for the present.
