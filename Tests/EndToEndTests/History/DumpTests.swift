@@ -86,9 +86,10 @@ struct DumpTests {
         // The command waits in its first page until the pipe is read.
         try shell.expect(
             """
-            { etclitectl history /app/ --prefix -w json --user alice:a; echo "status $?" >&2; } |
+            { etclitectl history /app/ --prefix -w json --user alice:a; echo $? >status; } |
                 { head -c 1; etclitectl user revoke-role alice app --user root:r; cat; } >/dev/null
-            """, exits: 0, saying: "changed while the keys were being read\nstatus 1")
+            exit $(cat status)
+            """, exits: 1, saying: "changed while the keys were being read")
     }
 
     @Test func userGetsOnlyTheV2NodesThatItMayRead() throws {
@@ -106,8 +107,9 @@ struct DumpTests {
         #expect(try shell("etclitectl dump --v2 --user root:r").contains(/_hidden(?s).*\/secret/))
         #expect(try !shell.run("etclitectl dump --v2").text.contains("\"key\""))
 
-        try shell("etcliteutl backup data old.db; ETCDCTL_API=2 etclitectl -u root:r set /new/key 1")
-        for start in ["--source old.db", "--from @3"] {
+        try shell("etcliteutl backup data old.db; date -u +%FT%T.%NZ >time")
+        try shell("ETCDCTL_API=2 etclitectl -u root:r set /new/key 1")
+        for start in ["--source old.db", "--from $(cat time)"] {
             let diff = "etclitectl diff --v2 \(start) --exit-code --user alice:a"
             try shell.expect(diff + " /new", exits: 2, saying: "may not read /new")
             try shell.expect(diff + " /app", exits: 0, saying: "No differences")
