@@ -16,7 +16,8 @@ import traceback
 import urllib.request
 
 # A lease must outlast the longest time for which a scenario keeps clients from a cluster that has a leader.
-LEASE_SECONDS = 60
+# An automatic restore ends those of up to a minute.
+LEASE_SECONDS = 61
 UNAVAILABLE = (OSError, http.client.HTTPException, json.JSONDecodeError)
 
 
