@@ -86,7 +86,7 @@ struct DumpTests {
         // The command waits in its first page until the pipe is read.
         try shell.expect(
             """
-            { etclitectl history /app/ --prefix -w json --user alice:a; echo $? >status; } |
+            { etclitectl history /app/ --prefix -w json --user alice:a || echo $? >status; } |
                 { head -c 1; etclitectl user revoke-role alice app --user root:r; cat; } >/dev/null
             exit $(cat status)
             """, exits: 1, saying: "changed while the keys were being read")
