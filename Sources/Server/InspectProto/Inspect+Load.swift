@@ -25,8 +25,10 @@ extension Inspect {
         /// The cursor of the next part; nil for the last one.
         package let next: Data?
         package let isFiltered: Bool
+        package let permissions: Permissions?
 
-        package init(_ report: UsageReport, next: [UInt8]?, isFiltered: Bool) {
+        package init(_ report: UsageReport, next: [UInt8]?, isFiltered: Bool, permissions: Permissions? = nil) {
+            self.permissions = permissions
             groups = report.groups.map { Group($0.amount, of: $0.prefix) } + [Group(report.other, of: nil)]
             self.next = next.map { Data($0) }
             self.isFiltered = isFiltered

@@ -225,8 +225,13 @@ package enum Inspect {
         package var skip: Int
         /// Whether the selection includes keys, existing or not, that the caller may not read.
         package var isFiltered: Bool
+        /// Only with `isFiltered`, and not from a member of 1.3.
+        package var permissions: Permissions?
 
-        package init(_ changes: [KeyChange], after: UInt64, skip: Int, isFiltered: Bool) {
+        package init(
+            _ changes: [KeyChange], after: UInt64, skip: Int, isFiltered: Bool, permissions: Permissions? = nil
+        ) {
+            self.permissions = permissions
             packed = Data(PackedChanges.encode(changes))
             self.after = after
             self.skip = skip
@@ -247,8 +252,10 @@ package enum Inspect {
         private var packed: Data?
         private var next: Data?
         package var isFiltered: Bool
+        package var permissions: Permissions?
 
-        package init(_ page: DifferencePage, isFiltered: Bool, isPacked: Bool = true) {
+        package init(_ page: DifferencePage, isFiltered: Bool, permissions: Permissions? = nil, isPacked: Bool = true) {
+            self.permissions = permissions
             let changes: [KeyChange] = page.differences.map { difference in
                 var change = difference.last
                 change.before = difference.before

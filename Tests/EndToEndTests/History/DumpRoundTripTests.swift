@@ -99,6 +99,13 @@ struct DumpRoundTripTests {
         #expect(try Self.v2Nodes(shell, port: target.server.port) == nodes)
     }
 
+    @Test func etcdAtItsQuotaCanBeDumped() throws {
+        let testDir = try TestDirectory()
+        let etcd = try Etcd(in: testDir, flags: ["--quota-backend-bytes", "1"])
+        try ShellSession(in: testDir, port: etcd.port).expect("etclitectl dump", exits: 0, saying: "No keys.")
+        etcd.stop()
+    }
+
     @Test func fromEtcdAndBack() throws {
         var random = SeededGenerator(seed: 3)
         let ours = try RevertFixture()
@@ -122,6 +129,10 @@ struct DumpRoundTripTests {
 
         try shell.expect(
             "etclitectl compaction $ETCD 3; etclitectl dump $ETCD --at @2", exits: 1, saying: "is compacted")
+        for path in ["locks?dir=true&ttl=3600", "locks/a?value=1"] {
+            _ = try HTTPClient(port: etcd.port).request("PUT", "/v2/keys/" + path)
+        }
+        try shell.expect("etclitectl dump $ETCD --v2 /locks/a | etclitectl load - --yes", exits: 0, saying: "2 skipped")
         _ = try HTTPClient(port: etcd.port).request("PUT", "/v2/keys/latin?value=%A9")
         try shell.expect("etclitectl dump $ETCD --v2", exits: 1, saying: "is not UTF-8")
     }

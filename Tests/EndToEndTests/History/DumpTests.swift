@@ -79,27 +79,85 @@ struct DumpTests {
         try shell.expect(diff + " /secret/", exits: 0, saying: "left out")
     }
 
-    @Test func historyFailsIfItsPermissionEndsHalfway() throws {
-        let value = String(repeating: "v", count: 1 << 20)
-        for number in 1...6 { _ = try store.v3.put("/app/\(number)", value) }
-        try makeAliceReadOnlyApp()
-        // The command waits in its first page until the pipe is read.
+    /// Changes a permission while `query` waits in its first page for its output to be read.
+    private func expect(_ query: String, during change: String, exits status: Int32) throws {
         try shell.expect(
             """
-            { etclitectl history /app/ --prefix -w json --user alice:a || echo $? >status; } |
-                { head -c 1; etclitectl user revoke-role alice app --user root:r; cat; } >/dev/null
+            echo 0 >status
+            { etclitectl \(query) --user alice:a || echo $? >status; } | { head -c 1; \(change); cat; } >/dev/null
             exit $(cat status)
-            """, exits: 1, saying: "changed while the keys were being read")
+            """, exits: status, saying: status == 0 ? "left out" : "changed while the keys were being read")
     }
 
-    @Test func userGetsOnlyTheV2NodesThatItMayRead() throws {
-        for key in ["/app/a", "/app/_hidden", "/secret"] { _ = try store.v2.put(key, "1") }
+    @Test(arguments: ["/app/", "/"]) func historyFailsIfItsPermissionEndsHalfway(prefix: String) throws {
+        let value = String(repeating: "v", count: 1 << 20)
+        try makeAliceReadOnlyApp()
+        try shell.write(value, to: "value")
+        try shell("for n in 1 2 3 4 5 6; do etclitectl put /app/$n --user root:r <value; done")
+        try expect(
+            "history \(prefix) --prefix -w json", during: "etclitectl user revoke-role alice app --user root:r",
+            exits: 1)
+    }
+
+    @Test func v2DumpFailsIfAPermissionEndsHalfwayButNotIfOneBegins() throws {
+        for number in 1...6 { _ = try store.v2.put("/app/\(number)", String(repeating: "v", count: 1 << 20)) }
+        try makeAliceOwnAppInV2()
+        let role = "ETCDCTL_API=2 etclitectl -u root:r role"
+        try expect("dump --v2", during: role + " grant app --path '/a*' --read", exits: 0)
+        try expect("dump --v2 /app", during: role + " revoke app --path '/a*' --read", exits: 0)
+        try expect("dump --v2", during: role + " revoke app --path '/app/*' --read", exits: 1)
+    }
+
+    @Test func v2ComparisonNeedsPermissionForAFileOrAllOfADirectory() throws {
+        for key in ["/file", "/dir/a", "/app/file"] { _ = try store.v2.put(key, "1") }
+        try makeAliceOwnAppInV2()
+        try shell(
+            """
+            for path in /file /dir /dir/ /dir/_token; do
+                ETCDCTL_API=2 etclitectl -u root:r role grant app --path $path --read
+            done
+            date -u +%FT%T.%NZ >time; etcliteutl backup data old.db; ETCDCTL_API=2 etclitectl -u root:r set /dir/b 1
+            """)
+        for start in ["--source old.db", "--from $(cat time)"] {
+            let diff = "etclitectl diff --v2 \(start) --exit-code --user alice:a"
+            for file in [" /file", " /app/file"] { try shell.expect(diff + file, exits: 0, saying: "No differences") }
+            try shell.expect(diff + " /dir", exits: 2, saying: "may not read /dir/")
+        }
+        let page = try shell(
+            "curl -s --noproxy '*' -u alice:a -X POST $ETCDCTL_ENDPOINTS/etclite/inspect/v2/keys -d '{\"rangeEnd\":\"AA==\"}'"
+        )
+        #expect(page.contains(Data("/file".utf8).base64EncodedString()), "\(page)")
+        #expect(!page.contains(Data("/dir/_token".utf8).base64EncodedString()), "\(page)")
+    }
+
+    @Test func v2DumpKeepsTheTTLOfADirectoryAbove() throws {
+        try shell(
+            """
+            export ETCDCTL_API=2; etclitectl mkdir /all/locks --ttl 3600; etclitectl set /all/locks/sub/a 1
+            date -u +%FT%T.%NZ >time; etcliteutl backup data old.db; etclitectl rm -r /all; etclitectl set /all/locks/sub/a 2
+            """)
+        for dump in [
+            "etclitectl dump --at $(cat time)", "etcliteutl dump data --at $(cat time)", "etcliteutl dump old.db",
+        ] {
+            try shell.expect(
+                dump + " --v2 /all/locks/sub | etclitectl load - --yes --prefix /all/locks/sub --dest-prefix /copy",
+                exits: 0, saying: "2 skipped")
+        }
+        #expect(try shell("etclitectl dump --v2 /all/locks/sub").split(separator: "\n").count == 2)
+    }
+
+    private func makeAliceOwnAppInV2() throws {
         try shell(
             """
             export ETCDCTL_API=2; etclitectl user add root:r; etclitectl user add alice:a; etclitectl role add app
             etclitectl role grant app --path '/app/*' --readwrite; etclitectl user grant alice --roles app; etclitectl auth enable
             etclitectl -u root:r role remove guest
             """)
+    }
+
+    @Test func userGetsOnlyTheV2NodesThatItMayRead() throws {
+        for key in ["/app/a", "/app/_hidden", "/secret"] { _ = try store.v2.put(key, "1") }
+        try makeAliceOwnAppInV2()
         let text = try shell("etclitectl dump --v2 --user alice:a")
         #expect(
             text.contains("/app/a") && text.contains("left out") && !text.contains("_hidden")

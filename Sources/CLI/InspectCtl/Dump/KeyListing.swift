@@ -16,9 +16,12 @@ protocol KeyListing: AnyObject {
     func page(from start: [UInt8]) async throws -> ListingPage
     /// Whether the listing would lack this key even if it existed.
     func omits(_ key: [UInt8]) async throws -> Bool
+    /// A v2 directory above the selected nodes; nil if the user may not read it.
+    func ancestor(_ path: [UInt8]) async throws -> KeyState?
 }
 
 extension KeyListing {
+    func ancestor(_ path: [UInt8]) async throws -> KeyState? { nil }
     func omits(_ key: [UInt8]) async throws -> Bool { false }
 }
 
@@ -70,6 +73,15 @@ final class FileListing: KeyListing {
     var estimatedCount: UInt64? { view.estimatedCount(of: keys) }
 
     func omits(_ key: [UInt8]) -> Bool { isExcluded(key) }
+
+    func ancestor(_ path: [UInt8]) throws -> KeyState? {
+        var found: KeyState?
+        try view.scan(KeySelection(.v2, KeyRange(path)), at: index) { _, state in
+            found = state
+            return .stop
+        }
+        return found
+    }
 
     private func isExcluded(_ key: [UInt8]) -> Bool {
         keys.space == .v3 && view.excludedPrefixes.contains { key == ExcludedPrefixes.key || key.starts(with: $0) }

@@ -45,6 +45,7 @@ extension KeyQuery {
                 if let export {
                     try export.append(key, state, in: space)
                 } else {
+                    if count == 0, space == .v2 { text = try await Self.expiringAncestors(of: listing) }
                     DumpLine.append(key, state, in: space, to: &text)
                 }
                 if text.count >= Self.bufferBytes {
@@ -67,6 +68,18 @@ extension KeyQuery {
             )
         }
         if count == 0 { noteEmptyResult("No keys.") }
+    }
+
+    /// The lines of the directories with a TTL above the selected nodes, without which `load` would make those permanent.
+    private static func expiringAncestors(of listing: any KeyListing) async throws -> [UInt8] {
+        let path: [UInt8] = listing.keys.range.start
+        var text: [UInt8] = []
+        for end in path.indices.dropFirst() where path[end] == UInt8(ascii: "/") {
+            let directory: [UInt8] = Array(path[..<end])
+            guard let state = try await listing.ancestor(directory), state.expiration != nil else { continue }
+            DumpLine.append(directory, state, in: .v2, to: &text)
+        }
+        return text
     }
 
     /// The search for the kind saves parsing each value that is JSON.

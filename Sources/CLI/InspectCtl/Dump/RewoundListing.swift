@@ -14,6 +14,7 @@ final class RewoundListing: KeyListing {
     private let read: Read
     /// For v2.
     var nodes: V2Nodes?
+    var isOfPresent: Bool = false
 
     var revision: Int64 { position.revision(of: keys.space) }
 
@@ -29,6 +30,18 @@ final class RewoundListing: KeyListing {
     }
 
     func omits(_ key: [UInt8]) async throws -> Bool { try await nodes?.hides(key) ?? false }
+
+    func ancestor(_ path: [UInt8]) async throws -> KeyState? {
+        var node: KeySelection = KeySelection(subtree: path)
+        // As a range, because the request for a single key fails without permission.
+        node.range.end = .before(path + [0])
+        guard let later = try await nodes?.page(of: node, limit: 1) else { return nil }
+        // A dump of the present must also work without a history.
+        if isOfPresent, let state = later.page.found.first?.state { return state }
+        let read: Read = { _ in later }
+        return try await RewoundListing(node, at: position, in: history, estimatedCount: nil, read: read)
+            .page(from: path).found.first?.state
+    }
 
     func page(from start: [UInt8]) async throws -> ListingPage {
         let (page, later): (ListingPage, HistoryPosition) = try await read(start)
@@ -116,6 +129,7 @@ extension V3.Invocation {
             return page
         }
         listing.nodes = nodes
+        listing.isOfPresent = moment == .latest
         return listing
     }
 

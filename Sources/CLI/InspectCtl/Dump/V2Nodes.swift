@@ -14,10 +14,12 @@ final class V2Nodes {
         let keys: KeySelection
         let revision: Int64
         let nodes: [(key: [UInt8], state: KeyState)]
+        private let source: V2Nodes
 
         var estimatedCount: UInt64? { UInt64(nodes.count) }
 
-        init(_ keys: KeySelection, revision: Int64, nodes: [(key: [UInt8], state: KeyState)]) {
+        init(_ keys: KeySelection, revision: Int64, nodes: [(key: [UInt8], state: KeyState)], of source: V2Nodes) {
+            self.source = source
             self.keys = keys
             self.revision = revision
             self.nodes = nodes.sorted { $0.key.compareBytes(to: $1.key) < 0 }
@@ -28,6 +30,10 @@ final class V2Nodes {
         }
 
         func omits(_ key: [UInt8]) -> Bool { key.dropFirst(keys.range.start.count).contains("/_".utf8) }
+
+        func ancestor(_ path: [UInt8]) async throws -> KeyState? {
+            try await source.lookUp(path + "/".utf8).node.map(V2Nodes.state)
+        }
     }
 
     private static let unauthorized: Int = 110
@@ -36,8 +42,9 @@ final class V2Nodes {
     private let console: Console
     private var api: V2RevertWriter
     private var hasRoute: Bool = true
+    private var permissionCheck: PermissionCheck = PermissionCheck()
     /// Whether a page so far may have left out nodes that the user may not list.
-    private var isFiltered: Bool = false
+    var isFiltered: Bool { permissionCheck.isFiltered }
 
     init(_ connection: InspectClient, console: Console) throws {
         self.connection = connection
@@ -65,7 +72,7 @@ final class V2Nodes {
         if response.isFiltered, !isFiltered, limit == nil {
             console.errorLine("Keys that you may not read are left out, and so are hidden ones.")
         }
-        isFiltered = isFiltered || response.isFiltered
+        try permissionCheck.notePage(of: keys, isFiltered: response.isFiltered, response.permissions)
         let found: [(key: [UInt8], state: KeyState)] = page.differences.compactMap { node in
             node.after.map { (node.key, $0) }
         }
@@ -91,7 +98,7 @@ final class V2Nodes {
             if next.key.utf8.count > 1 { nodes.append((Array(next.key.utf8), Self.state(of: next))) }
             pending += next.nodes ?? []
         }
-        return Tree(keys, revision: Self.index(of: response), nodes: nodes)
+        return Tree(keys, revision: Self.index(of: response), nodes: nodes, of: self)
     }
 
     /// Those of the nodes that exist.
@@ -122,15 +129,29 @@ final class V2Nodes {
     /// does not pass for lack of permission.
     func hides(_ path: [UInt8]) async throws -> Bool {
         guard isFiltered else { return false }
-        return try await exists(path)
+        let (node, isPermitted): (KeyNode?, Bool) = try await lookUp(path)
+        guard isPermitted else { throw Self.denial(of: path) }
+        return node != nil
     }
 
-    /// Throws if the user may not read the node.
-    func exists(_ path: [UInt8]) async throws -> Bool {
-        do { return try await api.get(path).node != nil } catch UnexpectedResponse.etcdError(Self.unauthorized, _, _, _)
+    /// Throws unless the user may read the node, if it is a file, or else all nodes below it.
+    func requirePermission(forSubtree path: [UInt8]) async throws {
+        // Only a pattern for the whole directory matches this name.
+        if try await lookUp(path + "/*".utf8).isPermitted { return }
+        let (node, isPermitted): (KeyNode?, Bool) = try await lookUp(path)
+        guard isPermitted, node?.isDirectory != true else { throw Self.denial(of: path + "/".utf8) }
+    }
+
+    private func lookUp(_ path: [UInt8]) async throws -> (node: KeyNode?, isPermitted: Bool) {
+        do { return (try await api.get(path).node, true) } catch UnexpectedResponse.etcdError(
+            Self.unauthorized, _, _, _)
         {
-            throw CommandError(v3: "you may not read \(KeyFormat.format(path)); name a directory that you may read")
+            return (nil, false)
         }
+    }
+
+    private static func denial(of path: [UInt8]) -> CommandError {
+        CommandError(v3: "you may not read \(KeyFormat.format(path)); name a directory that you may read")
     }
 
     /// The present v2 index.

@@ -25,9 +25,8 @@ final class HistoryClient: HistorySource {
     /// The state at `init` or at the last `refresh`. It includes every write that was acknowledged before.
     private(set) var now = HistoryPosition(index: 0, time: 0, revision: 0, keysIndex: 0)
     /// Whether a selection so far included keys that the user may not read, and whose changes were left out.
-    private(set) var isFiltered = false
-    /// The last selection of which the user could read all keys.
-    private var readable: KeyRange?
+    var isFiltered: Bool { permissionCheck.isFiltered }
+    private var permissionCheck: PermissionCheck = PermissionCheck()
     /// The members that have answered.
     private(set) var members: [Member] = []
     /// The reasons why other members have not.
@@ -264,7 +263,7 @@ final class HistoryClient: HistorySource {
                 }
                 guard (page.after, page.skip) > (after, skip) else { throw Self.noProgress(at: member.endpoint) }
                 skipsHidden = false
-                try noteFiltering(page.isFiltered, of: keys)
+                try permissionCheck.notePage(of: keys, isFiltered: page.isFiltered, page.permissions)
                 after = page.after
                 skip = page.skip
                 reportProgress(at: after, after: start, upTo: end)
@@ -294,23 +293,11 @@ final class HistoryClient: HistorySource {
             if let next = later.next, next.compareBytes(to: keys.range.start) <= 0 {
                 throw Self.noProgress(at: member.endpoint)
             }
-            try noteFiltering(response.isFiltered, of: keys)
+            try permissionCheck.notePage(of: keys, isFiltered: response.isFiltered, response.permissions)
             page = page.followed(by: later)
             after = upTo
         }
         return page
-    }
-
-    /// A permission that ends between two pages would otherwise look like the end of the result.
-    private func noteFiltering(_ isPageFiltered: Bool, of keys: KeySelection) throws(CommandError) {
-        guard isPageFiltered else {
-            readable = keys.range
-            return
-        }
-        guard readable?.end != keys.range.end || readable?.contains(keys.range.start) != true else {
-            throw CommandError(v3: "permission denied: your permissions changed while the keys were being read")
-        }
-        isFiltered = true
     }
 
     static func malformedPage(from endpoint: V3.Endpoint) -> CommandError {

@@ -42,15 +42,13 @@ extension KeyQuery {
             else {
                 throw CommandError(v3: "you may not read all keys with this prefix; name one that you may read")
             }
-            _ = try await V2Nodes(client.connection, console: invocation.console).exists(Self.directory(of: keys))
+            try await V2Nodes(client.connection, console: invocation.console).requirePermission(
+                forSubtree: keys.range.start)
         }
         noteFiltering(history.isFiltered)
         if isEmpty { noteEmptyResult("No differences.") }
         return !isEmpty
     }
-
-    /// With the slash, a permission for `/directory/*` applies.
-    private static func directory(of keys: KeySelection) -> [UInt8] { keys.range.start + [UInt8(ascii: "/")] }
 
     /// Compares this query's source, as the earlier state, with another one. A nil moment is the last state.
     package func printDifferences(from: Moment?, with other: Source, at to: Moment?, isBrief: Bool) async throws -> Bool
@@ -92,8 +90,10 @@ extension KeyQuery {
             isEmpty = false
         }
         if isEmpty {
-            // Throws for a directory that the user may not read, and in which it would miss new nodes.
-            if new.keys.space == .v2 { _ = try await new.omits(Self.directory(of: new.keys)) }
+            // Otherwise the user would miss new nodes.
+            if let nodes = (new as? RewoundListing)?.nodes, nodes.isFiltered {
+                try await nodes.requirePermission(forSubtree: new.keys.range.start)
+            }
             let hint: String = other.isCluster && old.keys.space == .v3 ? " For the v2 key tree, add --v2." : ""
             noteEmptyResult(
                 (hasKeys ? "No differences." : "Neither has a \(old.keys.space.name) key with this prefix.") + hint)

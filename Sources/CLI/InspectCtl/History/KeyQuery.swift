@@ -177,7 +177,7 @@ package struct KeyQuery {
             var request = Inspect.Request(keys)
             request.depth = depth
             var usage = emptyUsage(of: keys)
-            var isFiltered = false
+            var permissionCheck: PermissionCheck = PermissionCheck()
             var cursors: Set<[UInt8]> = []
             repeat {
                 let (part, endpoint): (Inspect.Usage, _) = try await client.callAny(
@@ -188,10 +188,10 @@ package struct KeyQuery {
                 part.add(to: &usage)
                 ProgressPrinter.report("counting keys", UInt64(clamping: usage.report.total.keys))
                 request.cursor = part.next
-                isFiltered = isFiltered || part.isFiltered
+                try permissionCheck.notePage(of: keys, isFiltered: part.isFiltered, part.permissions)
             } while request.cursor != nil
             print(usage.report, of: keys.space)
-            noteFiltering(isFiltered)
+            noteFiltering(permissionCheck.isFiltered)
         }
     }
 

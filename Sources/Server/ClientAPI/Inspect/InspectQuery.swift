@@ -53,6 +53,7 @@ struct InspectQuery: Sendable {
     {
         let keys = visibility.keysToScan
         let filter = visibility.filter
+        let permissions: Inspect.Permissions? = filter.map { _ in Inspect.Permissions(visibility.readableRanges) }
         let limit = PageLimit(items: min(request.limit ?? .max, Self.maxItems), bytes: Self.maxBytes)
         let deadline = WallClock.monotonic + Self.pageNanoseconds
         let horizon: HistoryHorizon = try HistoryHorizon(for: user, in: space, access, files)
@@ -84,15 +85,18 @@ struct InspectQuery: Sendable {
             ) { WallClock.monotonic > deadline }
             // Any other client would take the page for an empty one.
             guard request.acceptsPacked == true else { return nil }
-            return Inspect.Changes(changes, after: next.after, skip: next.skip, isFiltered: filter != nil)
+            return Inspect.Changes(
+                changes, after: next.after, skip: next.skip, isFiltered: filter != nil, permissions: permissions)
         case .differences:
             guard let after = request.after, let end = request.upTo, after <= end else { return nil }
             guard try horizon.allows(after) else { return horizon.denial }
             let page = try files.differences(of: keys, where: filter, after: after, upTo: end, limit: limit)
-            return Inspect.Differences(page, isFiltered: filter != nil, isPacked: request.acceptsPacked == true)
+            return Inspect.Differences(
+                page, isFiltered: filter != nil, permissions: permissions, isPacked: request.acceptsPacked == true)
         case .keys:
             let (page, position) = try files.keys(of: keys, where: filter, limit: limit)
-            return Inspect.Keys(page.keys, next: page.next, at: position, isFiltered: filter != nil)
+            return Inspect.Keys(
+                page.keys, next: page.next, at: position, isFiltered: filter != nil, permissions: permissions)
         case .usage:
             let prefix = keys.subtree ?? Array(request.key ?? Data())
             guard prefix.count <= Self.maxPrefixBytes else { return nil }
@@ -108,7 +112,7 @@ struct InspectQuery: Sendable {
                 if count >= request.limit ?? .max || WallClock.monotonic > deadline { next = size.key }
                 return next == nil
             }
-            return Inspect.Usage(usage.report, next: next, isFiltered: filter != nil)
+            return Inspect.Usage(usage.report, next: next, isFiltered: filter != nil, permissions: permissions)
         }
     }
 

@@ -37,6 +37,11 @@ struct KeyVisibility: Sendable {
         return confined
     }
 
+    /// The caller's permissions for the selection, except those that would reveal a hidden name.
+    var readableRanges: [KeyRange] {
+        keysToScan.extent.filter { keys.space == .v3 || startOfHiddenName(in: $0.start) == nil }
+    }
+
     /// Moves a bound that lies among the hidden nodes of a v2 directory to their start. It then selects the same
     /// visible keys, but cannot divide the hidden ones.
     func withoutHiddenName(_ bound: [UInt8]) -> [UInt8] {
