@@ -46,12 +46,12 @@ extension Archive {
         return try history.position(at: history.index(at: .time(time), in: .v3)).time > span.start.time
     }
 
-    /// Whether a timeline starts empty, or at a state of another. One that was pruned does not show how far back its
-    /// restore went.
+    /// Whether a timeline starts empty, or at a state of one that began earlier. One that was pruned does not show how
+    /// far back its restore went.
     private func hasKnownStart(_ span: Span, among spans: [Span]) -> Bool {
         if span.start.index == 0 { return true }
         return spans.contains { other in
-            other.timeline != span.timeline
+            other.start.index < span.start.index
                 && (try? other.files.position(at: span.start.index))?.time == span.start.time
         }
     }
