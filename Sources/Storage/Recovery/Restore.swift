@@ -188,11 +188,11 @@ package struct Restore: Sendable {
         ]
     }
 
-    /// Several members cannot use the clock, so an earlier restore of this file may have had the same default.
+    /// Several members cannot use the clock, so an earlier restore may have had the same default.
     private var bumpNotices: [String] {
         guard !otherMembers.isEmpty, let clock = bumpTime.flatMap({ RevisionClock.revision(at: $0) }) else { return [] }
         return [
-            "if a cluster has been restored from this backup before, the default bump repeats its revisions; in that case, "
+            "if the cluster has been restored since this backup was made, the default bump can repeat revisions; in that case, "
                 + "restore every member with --bump-revision \(clock + TimelineEnds.bumpStep). Take that number from one host only"
         ]
     }
