@@ -105,8 +105,9 @@ struct RunbookTests {
 
         try runbook.run("2.", on: member, ["COPY": testDir("copy")])
         try member.replaceDisk()
-        try runbook.run("3a.", on: member)
-        try runbook.run("3b.", on: member)
+        try ShellSession(in: testDir, port: cluster.members[0].port)(
+            #"etclitectl member remove "$(etclitectl member list | awk -F ', ' '$3 == "c" { print $1 }')""#)
+        try open("add-a-member", askingMember: cluster.members[0]).run("With the package", on: member)
         try expectCluster(of: cluster.members, has: keys)
         #expect(runbook.unvisited.map { $0.prefix(2) } == ["4.", "5."], "the test of a single member runs these")
     }
@@ -150,8 +151,8 @@ struct RunbookTests {
         #expect(choice.contains("best survivor: \(best.directory)\n"), "\(choice)")
         try runbook.run("3.", on: best)
         try runbook.run("4.", on: behind)
-        let addition = try open("bad-disk", askingMember: best)
-        for member in [behind, cluster.members[2]] { try addition.run("3b.", on: member) }
+        let addition = try open("add-a-member", askingMember: best)
+        for member in [behind, cluster.members[2]] { try addition.run("With the package", on: member) }
         try expectCluster(of: Array(cluster.members.prefix(3)), has: keys.merging(["/app/late": "four"]) { $1 })
         #expect(runbook.unvisited == [])
     }

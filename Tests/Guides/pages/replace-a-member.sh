@@ -27,10 +27,6 @@ before() {
     2) lose_member node-3 ;;
     3) start_replacement node-4 http://192.168.0.13:2379 http://192.168.0.13:2380 --auto-join ;;
     4) lose_member node-4 ;;
-    6)
-        start_replacement node-3 http://192.168.0.12:2379 http://192.168.0.12:2380 --initial-cluster-state existing
-        await prints node-3 etclitectl member list
-        ;;
     esac
     if [[ $1 == *status* ]]; then await prints '^Healthy: 3 of 3 members; can lose 1' etclitectl status; fi
 }

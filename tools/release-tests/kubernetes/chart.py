@@ -464,7 +464,7 @@ def chosen_moment_returns_under_any_user_id(release):
     assert release.shell("kubectl exec etclite-0 -- etclitectl get colour --print-value-only") == "blue"
 
 
-def previous_release_is_upgraded_and_rolled_back(release):
+def previous_release_is_upgraded_rolled_back_and_finalized(release):
     previous, new = Path(os.environ["PREVIOUS"]), release.image
     assert name_of(image_in(previous)) != new, "both images have the same name; set the version of this release"
     old = release.cluster.load(image_in(previous))
@@ -486,6 +486,13 @@ def previous_release_is_upgraded_and_rolled_back(release):
     assert check("upgraded", new) == members
     release.shell("helm rollback etclite --wait --timeout 10m")
     assert check("rolled back", old) == members
+    release.follow("Upgrade")
+    assert check("upgraded again", new) == members
+    wait_until("the upgrade is finalized", lambda: release.shell("kubectl exec etclite-0 -- etclitectl upgrade finalize --yes"))
+    release.shell("kubectl delete pod etclite-1")
+    assert check("finalized", new) == members
+    status = release.ctl("upgrade status", "etclite-1")
+    assert status["format"] == status["target"], status
 
 
 def failed_growth_is_not_rolled_back_to_one_member(release):
@@ -548,7 +555,7 @@ SCENARIOS = {
     "bucket-down": return_waits_while_the_bucket_is_down,
     "bucket-wrong-password": return_waits_for_the_right_encryption_password,
     "bucket-earlier": chosen_moment_returns_under_any_user_id,
-    "previous-release": previous_release_is_upgraded_and_rolled_back,
+    "previous-release": previous_release_is_upgraded_rolled_back_and_finalized,
     "failed-growth": failed_growth_is_not_rolled_back_to_one_member,
     "own-ca": running_release_moves_to_another_ca,
     "renewal": generated_certificates_are_renewed,
