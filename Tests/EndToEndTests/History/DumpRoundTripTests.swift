@@ -99,13 +99,6 @@ struct DumpRoundTripTests {
         #expect(try Self.v2Nodes(shell, port: target.server.port) == nodes)
     }
 
-    @Test func etcdAtItsQuotaCanBeDumped() throws {
-        let testDir = try TestDirectory()
-        let etcd = try Etcd(in: testDir, flags: ["--quota-backend-bytes", "1"])
-        try ShellSession(in: testDir, port: etcd.port).expect("etclitectl dump", exits: 0, saying: "No keys.")
-        etcd.stop()
-    }
-
     @Test func fromEtcdAndBack() throws {
         var random = SeededGenerator(seed: 3)
         let ours = try RevertFixture()

@@ -6,7 +6,7 @@ final class Etcd {
     let port: UInt16
     private let child: Child
 
-    init(in testDir: TestDirectory, flags: [String] = []) throws {
+    init(in testDir: TestDirectory) throws {
         if !Program.isEtcd34("etcd") { try Test.cancel("needs etcd 3.4") }
         let port = try Ports.free()
         let url = "http://127.0.0.1:\(port)"
@@ -18,7 +18,7 @@ final class Etcd {
                 "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster",
                 "default=" + peer,
                 "--enable-v2",
-            ] + flags, output: testDir("etcd.log"))
+            ], output: testDir("etcd.log"))
         try #require(eventually(within: 60) { (try? V3JSONClient(port: port).range("/")) != nil }, "\(child.text)")
         self.port = port
         self.child = child

@@ -31,9 +31,7 @@ struct TargetCluster {
     /// Reports a wrong address or certificate within the timeout of an ordinary call. That of a page is much longer.
     func requireReachable() async throws {
         // The probe needs a quorum.
-        guard !connection.isSerializable else { return }
-        // An etcd at its quota rejects every transaction, but still serves reads.
-        do { _ = try await status() } catch V3.CallError.rejected {}
+        if !connection.isSerializable { _ = try await status() }
     }
 
     /// Returns the states of those keys that exist.
