@@ -35,7 +35,7 @@ final class RewoundListing: KeyListing {
         var node: KeySelection = KeySelection(subtree: path)
         // As a range, because the request for a single key fails without permission.
         node.range.end = .before(path + [0])
-        guard let later = try await nodes?.page(of: node, limit: 1) else { return nil }
+        guard let later = try await nodes?.furtherPage(of: node, limit: 1) else { return nil }
         // A dump of the present must also work without a history.
         if isOfPresent, let state = later.page.found.first?.state { return state }
         let read: Read = { _ in later }
@@ -122,11 +122,7 @@ extension V3.Invocation {
             keys, at: unused?.position ?? past, in: history, estimatedCount: nil
         ) { start in
             if let page = unused.take() { return page }
-            guard let page = try await nodes.page(of: keys.resuming(at: start)) else {
-                throw CommandError(
-                    v3: "another member has answered, which runs an earlier release; name only one endpoint")
-            }
-            return page
+            return try await nodes.furtherPage(of: keys.resuming(at: start))
         }
         listing.nodes = nodes
         listing.isOfPresent = moment == .latest

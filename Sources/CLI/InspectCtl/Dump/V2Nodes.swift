@@ -79,6 +79,16 @@ final class V2Nodes {
         return ((found, page.next), response.position)
     }
 
+    /// For a listing that `page` has begun.
+    func furtherPage(of keys: KeySelection, limit: Int? = nil) async throws -> (
+        page: ListingPage, position: HistoryPosition
+    ) {
+        guard let page = try await page(of: keys, limit: limit) else {
+            throw CommandError(v3: "another member has answered, which runs an earlier release; name only one endpoint")
+        }
+        return page
+    }
+
     /// Reads the whole tree with one request, which alone shows one index.
     func listingThroughAPI(of keys: KeySelection) async throws -> any KeyListing {
         console.errorLine(
