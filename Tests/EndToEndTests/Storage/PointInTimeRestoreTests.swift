@@ -63,17 +63,38 @@ struct PointInTimeRestoreTests {
         }
     }
 
+    /// Runs a member on the archive, and returns the times of all writes in its history.
+    private func live(in directory: String, writing values: [String]) throws -> [String] {
+        let member = try Server(testDir(directory), flags: ["--archive-dir", testDir("archive")])
+        for value in values { try #require(try V3JSONClient(port: member.port).put("/t", value) != nil) }
+        try member.stop()
+        let lines = try succeed("history", member.directory, "/t", "--v3", "--json")
+        return lines.matches(of: /"time":"([^"]+)"/).map { String($0.1) }
+    }
+
+    private func restore(to time: String) throws -> Run {
+        try Program.etcliteutl("restore", "--archive", testDir("archive"), "--to", time, "--dry-run")
+    }
+
+    @Test func timelineRestoredToTheStartOfAPrunedOneDoesNotShowWhatThatGaveUp() throws {
+        let archive = testDir("archive")
+        let old = try live(in: "old", writing: ["early", "kept", "given up", "given up too"])
+        _ = try succeed("restore", "--archive", archive, "--to", "@3", "--data-dir", testDir("second"))
+        // As after pruning, the archive lacks the first entries of the second timeline.
+        let second = try Server(testDir("second"))
+        try #require(try V3JSONClient(port: second.port).put("/t", "pruned") != nil)
+        try second.stop()
+        Files.remove(HistoryFiles(of: second).path)
+        _ = try live(in: "second", writing: ["later"])
+        let pruned = try #require(HistoryFiles.timelines(in: archive).first { !$0.bases.isEmpty })
+        let start = try #require(pruned.bases.min()?.firstMatch(of: /base-0*(\d+)/)).1
+        _ = try succeed("restore", "--archive", pruned.path, "--to", String(start), "--data-dir", testDir("third"))
+        _ = try live(in: "third", writing: ["last"])
+        let run = try restore(to: old[2])
+        #expect(!run.succeeded && run.text.contains("has 3 timelines"), "\(run.text)")
+    }
+
     @Test func timeChoosesItsTimelineUnlessItsWritesWereGivenUp() throws {
-        func live(in directory: String, writing values: [String]) throws -> [String] {
-            let member = try Server(testDir(directory), flags: ["--archive-dir", testDir("archive")])
-            for value in values { try #require(try V3JSONClient(port: member.port).put("/t", value) != nil) }
-            try member.stop()
-            let lines = try succeed("history", member.directory, "/t", "--v3", "--json")
-            return lines.matches(of: /"time":"([^"]+)"/).map { String($0.1) }
-        }
-        func restore(to time: String) throws -> Run {
-            try Program.etcliteutl("restore", "--archive", testDir("archive"), "--to", time, "--dry-run")
-        }
         let old = try live(in: "old", writing: ["early", "kept", "given up", "given up too"])
         let beforeRestore = try Run("date", ["-u", "+%FT%T.%NZ"]).text.trimmingCharacters(in: .newlines)
         _ = try succeed("restore", "--archive", testDir("archive"), "--to", "@3", "--data-dir", testDir("new"))
