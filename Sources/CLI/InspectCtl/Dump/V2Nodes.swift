@@ -145,11 +145,17 @@ final class V2Nodes {
     }
 
     /// Throws unless the user may read the node, if it is a file, or else all nodes below it.
-    func requirePermission(forSubtree path: [UInt8]) async throws {
+    ///
+    /// - Parameter pages: The check of the pages that have been read, unless they came from this object.
+    func requirePermission(forSubtree path: [UInt8], in pages: PermissionCheck? = nil) async throws {
+        let pages: PermissionCheck = pages ?? permissionCheck
+        let descendants: KeyRange = KeySelection(.v2, prefix: path + "/".utf8).range
         // Only a pattern for the whole directory matches this name.
-        if try await lookUp(path + "/*".utf8).isPermitted { return }
+        if !pages.hasLacked(descendants), try await lookUp(path + "/*".utf8).isPermitted { return }
         let (node, isPermitted): (KeyNode?, Bool) = try await lookUp(path)
-        guard isPermitted, node?.isDirectory != true else { throw Self.denial(of: path + "/".utf8) }
+        guard isPermitted, !pages.hasLacked(KeyRange(path)), node?.isDirectory != true else {
+            throw Self.denial(of: path + "/".utf8)
+        }
     }
 
     private func lookUp(_ path: [UInt8]) async throws -> (node: KeyNode?, isPermitted: Bool) {

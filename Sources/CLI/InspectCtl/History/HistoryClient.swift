@@ -26,7 +26,7 @@ final class HistoryClient: HistorySource {
     private(set) var now = HistoryPosition(index: 0, time: 0, revision: 0, keysIndex: 0)
     /// Whether a selection so far included keys that the user may not read, and whose changes were left out.
     var isFiltered: Bool { permissionCheck.isFiltered }
-    private var permissionCheck: PermissionCheck = PermissionCheck()
+    private(set) var permissionCheck: PermissionCheck = PermissionCheck()
     /// The members that have answered.
     private(set) var members: [Member] = []
     /// The reasons why other members have not.

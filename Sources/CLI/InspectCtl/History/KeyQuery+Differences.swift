@@ -43,7 +43,7 @@ extension KeyQuery {
                 throw CommandError(v3: "you may not read all keys with this prefix; name one that you may read")
             }
             try await V2Nodes(client.connection, console: invocation.console).requirePermission(
-                forSubtree: keys.range.start)
+                forSubtree: keys.range.start, in: client.permissionCheck)
         }
         noteFiltering(history.isFiltered)
         if isEmpty { noteEmptyResult("No differences.") }

@@ -11,6 +11,8 @@ struct PermissionCheck {
     private var unfiltered: [KeyRange] = []
     /// What it could read of the others.
     private var permitted: Set<KeyRange> = []
+    /// The permissions of the first page that named any.
+    private var initial: [KeyRange]?
 
     mutating func notePage(of keys: KeySelection, isFiltered: Bool, _ permissions: Inspect.Permissions?)
         throws(CommandError)
@@ -28,7 +30,11 @@ struct PermissionCheck {
         }
         self.isFiltered = true
         permitted.formUnion(ranges ?? [])
+        initial = initial ?? ranges
     }
+
+    /// Whether the first pages were read without permission for all of `range`, which may have been granted since.
+    func hasLacked(_ range: KeyRange) -> Bool { initial?.contains { $0.covers(range) } == false }
 
     private func keepsPermissions(for keys: KeySelection, in ranges: [KeyRange]) -> Bool {
         let selected: [KeyRange] = keys.extent.compactMap(keys.range.intersection)
