@@ -58,7 +58,6 @@ let hpack: Target.Dependency = .product(name: "NIOHPACK", package: "swift-nio-ht
 let algorithms: Target.Dependency = .product(name: "Algorithms", package: "swift-algorithms")
 let deque: Target.Dependency = .product(name: "DequeModule", package: "swift-collections")
 let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-collections")
-let subprocess: Target.Dependency = .product(name: "Subprocess", package: "swift-subprocess")
 let jwt: Target.Dependency = .product(name: "JWTKit", package: "jwt-kit")
 let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
 /// Only other libraries import these. They are named so that their versions can be pinned without a warning about
@@ -66,7 +65,6 @@ let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package
 let indirect: [Target.Dependency] = [
     .product(name: "Atomics", package: "swift-atomics"),
     .product(name: "RealModule", package: "swift-numerics"),
-    .product(name: "SystemPackage", package: "swift-system"),
 ]
 
 let targets: [Target] = [
@@ -133,11 +131,18 @@ let targets: [Target] = [
             "Codec", "History", "Primitives", algorithms, deque,
         ]),
     module(
+        "Storage/Archiving",
+        [
+            "HistoryStore", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "SQLite", "Raft", "Codec",
+            "History",
+            "Primitives", algorithms, deque,
+        ]),
+    module(
         "Storage/Repair",
         [
             "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "SQLite", "Raft", "V2Store",
             "MVCC", "Auth",
-            "Members", "Codec", "History",
+            "Members", "Codec", "History", algorithms,
         ]),
     module(
         "Storage/Workers",
@@ -154,7 +159,8 @@ let targets: [Target] = [
             "Platform", "OperatorText", "Background", "Primitives", "Replication", "ReplicaCore", "StorageFiles",
             "RaftLog",
             "StateStore",
-            "StateTransfer", "HistoryStore", "Repair", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC", "Auth",
+            "StateTransfer", "Archiving", "HistoryStore", "Repair", "PeerTransport", "TLS", "Raft", "V2Store", "MVCC",
+            "Auth",
             "Members",
             "Codec", "History", "Workers", logging, deque,
         ] + nio),
@@ -221,7 +227,8 @@ let targets: [Target] = [
             "Proxy",
             "Replication", "ReplicaCore", "ReplicaRuntime", "PeerTransport", "HTTPTransport", "TLS", "StorageFiles",
             "RaftLog",
-            "StateStore", "StateTransfer", "HistoryStore", "Repair", "Recovery", "Raft", "V2Store", "Members", "Codec",
+            "StateStore", "StateTransfer", "Archiving", "HistoryStore", "Repair", "Recovery", "Raft", "V2Store",
+            "Members", "Codec",
             "Primitives", "Auth", "History", "MVCC", algorithms, logging,
         ]
             + nio + ["CYAML", "CZlib", .product(name: "Crypto", package: "swift-crypto")]),
@@ -232,7 +239,8 @@ let targets: [Target] = [
         "Testing/Simulation",
         [
             "TestDoubles", "CSimulatedDisk", "Replication", "ReplicaCore", "StorageFiles", "RaftLog", "StateStore",
-            "StateTransfer", "HistoryStore", "Repair", "Workers", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec",
+            "StateTransfer", "Archiving", "HistoryStore", "Repair", "Workers", "Raft", "V2Store", "MVCC", "Auth",
+            "Members", "Codec",
             "History",
         ]),
     module(
@@ -241,27 +249,36 @@ let targets: [Target] = [
     module(
         "Storage/Recovery",
         [
-            "SQLite", "GoCompat", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair",
+            "SQLite", "GoCompat", "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "Archiving", "HistoryStore",
+            "Repair",
             "EtcdFormats",
             "Bcrypt", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec", "History", "OperatorText",
         ]),
-    module("CLI/Kubernetes", ["GoCompat", "History"]),
+    module("CLI/Kubernetes", ["CZlib", "Codec", "GoCompat", "History"]),
     module("CLI/Presentation", ["GoCompat", "History", "Kubernetes", "MVCC", "OperatorText"]),
     module(
         "CLI/Ctl",
         [
             "Platform", "EtcdClient", "GoCompat", "Discovery", "HTTPTransport", "GRPCTransport", "TLS", "Recovery",
             "EtcdFormats",
-            "EtcdProto", "V2Store", "OperatorText", "History", "Presentation", "ProcessSupport", "StorageFiles",
-            protobuf, subprocess,
+            "EtcdProto", "V2Store", "OperatorText", "History", "InspectProto", "Presentation", "ProcessSupport",
+            "StorageFiles",
+            protobuf,
         ]
             + nio),
     module(
         "CLI/InspectCtl",
         [
-            "GoCompat", "Ctl", "EtcdProto", "HTTPTransport", "History", "HistoryStore", "InspectProto",
+            "GoCompat", "Ctl", "EtcdProto", "HTTPTransport", "History", "Archiving", "HistoryStore", "InspectProto",
             "Kubernetes", "MVCC", "OperatorText", "Presentation", "ProcessSupport", "Recovery", "StateStore",
-            "StorageFiles", protobuf,
+            "StorageFiles", deque,
+        ]),
+    module(
+        "CLI/WriteCtl",
+        [
+            "InspectCtl", "GoCompat", "Ctl", "EtcdProto", "History", "InspectProto", "Kubernetes", "MVCC",
+            "OperatorText",
+            "Presentation", "ProcessSupport", "Recovery", "StorageFiles", protobuf,
         ]),
     module(
         "CLI/Recorder",
@@ -275,7 +292,8 @@ let targets: [Target] = [
     .target(
         name: "Utl",
         dependencies: [
-            "GoCompat", "Recorder", "Recovery", "StorageFiles", "StateStore", "StateTransfer", "HistoryStore", "Repair",
+            "GoCompat", "Recorder", "Recovery", "StorageFiles", "StateStore", "StateTransfer", "Archiving",
+            "HistoryStore", "Repair",
             "V2Store", "MVCC", "Members", "HTTPTransport", "TLS", "OperatorText", "History", "Kubernetes",
             "Presentation", "ProcessSupport", "InspectCtl", "Discovery", "EtcdClient", argumentParser,
         ]
@@ -283,7 +301,8 @@ let targets: [Target] = [
         path: "tools/etcliteutl", resources: ["html", "css", "js"].map { .embedInCode("UI/Page/page.\($0)") },
         swiftSettings: settings),
     program(
-        "etclite", ["Server", "Ctl", "InspectCtl", "Utl", "ProcessSupport", "CCrashReport", "OperatorText"] + indirect,
+        "etclite",
+        ["Server", "Ctl", "InspectCtl", "WriteCtl", "Utl", "ProcessSupport", "CCrashReport", "OperatorText"] + indirect,
         path: "Sources/CLI/etclite"),
     program("simulator", ["Simulation", "ProcessSupport"], path: "tools/simulator"),
     // One test target for each module or group of modules; EndToEndTests runs the built programs.
@@ -310,7 +329,8 @@ let targets: [Target] = [
         [
             "TestDoubles", "TestSupport", "History", "Recovery", "StorageFiles", "RaftLog", "StateStore",
             "StateTransfer",
-            "HistoryStore", "Repair", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC", "Auth", "Members", "Codec",
+            "Archiving", "HistoryStore", "Repair", "SQLite", "CSQLite", "Raft", "V2Store", "MVCC", "Auth", "Members",
+            "Codec",
         ]),
     tests(
         "ReplicaRuntimeTests",
@@ -374,14 +394,16 @@ let targets: [Target] = [
         [
             "TestDoubles", "EtcdFormats", "OperatorText", "Presentation", "TestSupport", "History", "Recovery",
             "StorageFiles",
-            "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair", "SQLite", "CSQLite", "Raft", "V2Store",
+            "RaftLog", "StateStore", "StateTransfer", "Archiving", "HistoryStore", "Repair", "SQLite", "CSQLite",
+            "Raft", "V2Store",
             "MVCC",
             "Members", "Codec",
         ]),
     tests(
         "CtlTests",
         [
-            "GoCompat", "TestCertificates", "Ctl", "InspectCtl", "Utl", "OperatorText", "Discovery", "EtcdProto",
+            "GoCompat", "TestCertificates", "Ctl", "InspectCtl", "WriteCtl", "Utl", "OperatorText", "Discovery",
+            "EtcdProto",
             "GRPCTransport",
             "History", "InspectProto",
             "HTTPTransport", "TLS",
@@ -404,7 +426,8 @@ let targets: [Target] = [
             "TestDoubles", "APICommon", "ClientAPI", "ReplicaCore", "ReplicaRuntime", "HTTPTransport", "GRPCTransport",
             "PeerTransport", "EtcdProto", "Recovery", "History", "TLS", "TestCertificates", "EtcdFormats",
             "StorageFiles",
-            "StateStore", "StateTransfer", "HistoryStore", "Repair", "SQLite", "Raft", "V2Store", "MVCC", "Auth",
+            "StateStore", "StateTransfer", "Archiving", "HistoryStore", "Repair", "SQLite", "Raft", "V2Store", "MVCC",
+            "Auth",
             "Members",
             "Codec", protobuf, "GoCompat", "InspectProto", "Kubernetes", "OperatorText", "Presentation",
             .product(name: "NIOEmbedded", package: "swift-nio"),
@@ -432,11 +455,9 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-protobuf", exact: "1.39.0", traits: []),
         .package(url: "https://github.com/apple/swift-nio-http2", exact: "1.46.0"),
         .package(url: "https://github.com/apple/swift-algorithms", exact: "1.2.1"),
-        .package(url: "https://github.com/swiftlang/swift-subprocess", exact: "1.0.2", traits: []),
         .package(url: "https://github.com/vapor/jwt-kit", exact: "5.7.1"),
         .package(url: "https://github.com/apple/swift-atomics", exact: "1.3.0"),
         .package(url: "https://github.com/apple/swift-numerics", exact: "1.1.1"),
-        .package(url: "https://github.com/apple/swift-system", exact: "1.8.1"),
     ],
     targets: targets,
     swiftLanguageModes: [.v6]

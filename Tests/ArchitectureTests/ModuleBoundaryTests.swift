@@ -16,7 +16,7 @@ private enum Boundaries {
 
     /// The modules that own the files of a member.
     static let storage: Set<String> = [
-        "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Repair",
+        "StorageFiles", "RaftLog", "StateStore", "StateTransfer", "HistoryStore", "Archiving", "Repair",
     ]
 
     /// Data structures and algorithms without I/O.

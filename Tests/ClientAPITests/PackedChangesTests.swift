@@ -18,14 +18,14 @@ struct PackedChangesTests {
     @Test func pageKeepsAllFieldsButTheOrdinal() {
         var sent = changes
         sent[0].ordinal = 3
-        let json = Inspect.encode(Inspect.Changes(sent, after: 1, skip: 0, isFiltered: false))
+        let json = Inspect.encode(Inspect.Changes(sent, after: 1, skip: 0))
         let page: Inspect.Changes? = Inspect.decode(json)
         #expect(page?.keyChanges(in: .v2) == changes)
     }
 
     @Test func pageHasTheListThatAClientOfThePreviousReleaseRequires() {
         struct Page: Decodable { let changes: [Int] }
-        let page: Page? = Inspect.decode(Inspect.encode(Inspect.Changes(changes, after: 1, skip: 0, isFiltered: false)))
+        let page: Page? = Inspect.decode(Inspect.encode(Inspect.Changes(changes, after: 1, skip: 0)))
         #expect(page?.changes == [])
     }
 

@@ -91,6 +91,19 @@ struct GoldenMessageTests {
         #expect(try Golden.unrecorded("messages", table) == [], "run tools/generate/golden")
     }
 
+    @Test(arguments: [(UInt8(8), UInt64(0x2000)), (24, 0x2fff)])
+    func capacityMayFollowAHealthReport(flags: UInt8, capacity: UInt64) {
+        var report = HealthReport()
+        let plain = PeerMessage.health(from: MemberID(1), to: MemberID(2), report)
+        var extended = bytes(of: plain) + [0x80, 0x40]
+        extended[extended.count - 7] |= flags
+        report.capacityBytes = capacity
+        #expect(
+            PeerMessageCodec.decode(extended + bytes(of: plain)) == [
+                .health(from: MemberID(1), to: MemberID(2), report), plain,
+            ])
+    }
+
     @Test func everyKindHasASample() {
         #expect(Set(messages.values.map { bytes(of: $0)[1] }) == Golden.numbers(of: PeerMessageCodec.Kind.self))
     }

@@ -1,5 +1,5 @@
-import InspectCtl
 import Testing
+import WriteCtl
 
 @testable import Ctl
 
@@ -7,7 +7,7 @@ import Testing
 struct APIChoiceTests {
     private func choice(_ line: String, _ environment: [String: String] = [:]) throws -> APIChoice {
         try APIChoice(
-            line.split(separator: " ").map(String.init), extra: InspectCommands.commands, environment: environment)
+            line.split(separator: " ").map(String.init), extra: OwnCommands.all, environment: environment)
     }
 
     @Test(arguments: [

@@ -48,7 +48,7 @@ struct ClusterHealthTests {
             #expect(unchecked.verdict == .unknown && unchecked.bestArchive == nil)
         }
         let both = health(command + archive(at: "dir"))
-        #expect(both.verdict == .healthy && both.bestArchive?.archive.destination == "command")
+        #expect(both.verdict == .healthy && both.bestArchive?.archive.destination == "dir")
     }
 
     /// The rules, with each `runbook_url` as Prometheus expands it if no base is set.

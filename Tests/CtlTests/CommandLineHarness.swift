@@ -1,8 +1,8 @@
 import Discovery
 import HTTPTransport
-import InspectCtl
 import NIOPosix
 import Synchronization
+import WriteCtl
 
 @testable import Ctl
 
@@ -40,7 +40,7 @@ func etcdctl(
             }
         })
     let context = ControlContext(
-        extraCommands: InspectCommands.commands,
+        extraCommands: OwnCommands.all,
         environment: environment.merging(["ETCDCTL_API": "2"]) { one, _ in one }, console: console,
         http: HTTPClient(eventLoop: MultiThreadedEventLoopGroup.singleton.next()),
         kubeadm: KubeadmCertificates(directory: kubeadmDirectory), exitOnInterrupt: {},

@@ -80,7 +80,7 @@ final class GRPCStubServer: GRPCResponder, HTTPResponder, Sendable {
         call.onMessage = { [self] message in
             let request = Request(
                 method: String(call.path.split(separator: "/")[1]), bytes: Array(buffer: message), token: call.token,
-                clientPort: call.remoteAddress?.port, requiresLeader: call.hasLeader == "true")
+                clientPort: call.remoteAddress?.port, requiresLeader: call.requiresLeader)
             received.withLock { $0.append(request) }
             switch makeResponse(request, requests.count) {
             case .status(let code, let message): return call.finish(GRPCStatus(code: code, message: message))

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import InspectCtl
+@testable import WriteCtl
 
 @Suite("The errors of kubectl in kube revert")
 struct KubectlTests {

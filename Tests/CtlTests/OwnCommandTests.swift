@@ -1,14 +1,14 @@
 import ArgumentParser
-import InspectCtl
 import OperatorText
 import Testing
+import WriteCtl
 
 @testable import Ctl
 @testable import Utl
 
 @Suite("The help, version and hints that etcd's tools lack")
 struct OwnCommandTests {
-    private static let paths: [String] = InspectCommands.commands.flatMap { command -> [String] in
+    private static let paths: [String] = OwnCommands.all.flatMap { command -> [String] in
         guard case .group(let members) = command.action else { return [command.name] }
         return members.map { "\(command.name) \($0.name)" }
     }

@@ -15,7 +15,7 @@ struct PermissionCheckTests {
     @Test func grantDoesNotCompleteTheEarlierPages() throws {
         var check = PermissionCheck()
         for readable in ["/app/a", "/app/"] {
-            try check.notePage(of: app, isFiltered: true, Inspect.Permissions([prefix(readable)]))
+            try check.notePage(of: app, Inspect.Permissions([prefix(readable)]))
         }
         #expect(check.hasLacked(prefix("/app/")) && !check.hasLacked(prefix("/app/a")))
     }
@@ -24,10 +24,10 @@ struct PermissionCheckTests {
     @Test func revocationIsNoticedAfterAQueryForOtherKeys() throws {
         let all = KeySelection(.v3, prefix: Array("/app/".utf8))
         var check = PermissionCheck()
-        try check.notePage(of: all, isFiltered: false, nil)
-        try check.notePage(of: KeySelection(.v3, prefix: Array("/app/a".utf8)), isFiltered: false, nil)
+        try check.notePage(of: all, nil)
+        try check.notePage(of: KeySelection(.v3, prefix: Array("/app/a".utf8)), nil)
         #expect(throws: CommandError.self) {
-            try check.notePage(of: all.resuming(at: Array("/app/b".utf8)), isFiltered: true, nil)
+            try check.notePage(of: all.resuming(at: Array("/app/b".utf8)), Inspect.Permissions([]))
         }
     }
 }

@@ -1,7 +1,7 @@
 import History
 import Testing
 
-@testable import InspectCtl
+@testable import WriteCtl
 
 @Suite("Planning a revert")
 struct RevertPlannerTests {
@@ -27,7 +27,7 @@ struct RevertPlannerTests {
     private func plan(
         _ undone: [(key: String, before: KeyState?, after: KeyState?)], later: KeyChange? = nil,
         _ options: RevertPlanner.Options = .init(lastOverwritableIndex: until)
-    ) -> [RevertStep] {
+    ) -> [WriteStep] {
         var planner = RevertPlanner(options)
         let steps = undone.flatMap { key, before, after in
             let difference = KeyDifference(before: before, last: change(key, before, after, at: 10))
@@ -39,11 +39,11 @@ struct RevertPlannerTests {
     private func status(
         _ before: KeyState?, _ after: KeyState?, later: KeyChange? = nil,
         _ options: RevertPlanner.Options = .init(lastOverwritableIndex: until)
-    ) -> RevertStep.Status? {
+    ) -> WriteStatus? {
         plan([("/k", before, after)], later: later, options).first?.status
     }
 
-    private func keys(_ steps: [RevertStep]) -> [String] { steps.map { String(decoding: $0.key, as: UTF8.self) } }
+    private func keys(_ steps: [WriteStep]) -> [String] { steps.map { String(decoding: $0.key, as: UTF8.self) } }
 
     @Test func deletionsChangesAndCreationsAreUndone() {
         let steps = plan([("/a", file("1"), nil), ("/b", file("1"), file("2")), ("/c", nil, file("2"))])
@@ -67,8 +67,8 @@ struct RevertPlannerTests {
     }
 
     @Test func secondRunRecognisesItsOwnWritesButNotOthers() {
-        #expect(status(file("1"), nil, later: change("/k", nil, file("1"))) == .alreadyReverted)
-        #expect(status(nil, file("1"), later: change("/k", file("1"), nil)) == .alreadyReverted)
+        #expect(status(file("1"), nil, later: change("/k", nil, file("1"))) == .unchanged)
+        #expect(status(nil, file("1"), later: change("/k", file("1"), nil)) == .unchanged)
         // Restored by the first run, then deleted again by another client.
         #expect(status(file("1"), nil, later: change("/k", file("1"), nil)) == .conflict)
     }
@@ -87,13 +87,13 @@ struct RevertPlannerTests {
         for live in [file("1", lease: 1), file("1", ttl: 1)] {
             #expect(status(live, nil, options) == .lock)
             #expect(
-                plan([("/k", live, nil)], both) == [RevertStep(key: Array("/k".utf8), current: nil, target: live)])
+                plan([("/k", live, nil)], both) == [WriteStep(key: Array("/k".utf8), current: nil, target: live)])
         }
         for ended in [file("1", lease: 2), file("1", ttl: 0)] {
             #expect(status(ended, nil) == .expired)
-            let restored = RevertStep(key: Array("/k".utf8), current: nil, target: file("1"), losesExpiry: true)
+            let restored = WriteStep(key: Array("/k".utf8), current: nil, target: file("1"), losesExpiry: true)
             #expect(plan([("/k", ended, nil)], options) == [restored])
-            #expect(status(ended, nil, later: change("/k", nil, file("1")), options) == .alreadyReverted)
+            #expect(status(ended, nil, later: change("/k", nil, file("1")), options) == .unchanged)
         }
     }
 
@@ -135,7 +135,7 @@ struct RevertPlannerTests {
         #expect(status(file("1", ttl: 10), file("1", ttl: 60)) == nil)
         #expect(status(file("1", ttl: 60), file("1", ttl: 10), forced) == .planned)
         #expect(status(file("1"), file("1", ttl: 10), forced) == .planned)
-        #expect(status(file("1", ttl: 60), nil, later: change("/k", nil, file("1", ttl: 59))) == .alreadyReverted)
+        #expect(status(file("1", ttl: 60), nil, later: change("/k", nil, file("1", ttl: 59))) == .unchanged)
     }
 
     @Test func directoryIsRemovedAfterItsDescendantsAndCreatedBeforeThem() {
@@ -164,11 +164,11 @@ struct RevertPlannerTests {
 
     @Test func batchesShrinkToWhatTheServerAcceptsAndKeepTheOrder() {
         var batcher = TransactionBatcher()
-        let steps = (0..<1000).map { RevertStep(key: Array("/\($0)".utf8), current: nil, target: file("1")) }
+        let steps = (0..<1000).map { WriteStep(key: Array("/\($0)".utf8), current: nil, target: file("1")) }
         for step in steps { batcher.add(step) }
         #expect(batcher.next(isLast: false) == nil)
         var attempts = [Int]()
-        var written = [RevertStep]()
+        var written = [WriteStep]()
         while let batch = batcher.next(isLast: true) {
             attempts.append(batch.count)
             if batch.count > 128 { batcher.handleTooManyOperations(in: batch) } else { written += batch }
@@ -180,7 +180,7 @@ struct RevertPlannerTests {
     @Test func fullBatchIsDueBeforeTheLastStep() {
         var batcher = TransactionBatcher()
         let large = KeyState(value: [UInt8](repeating: 0, count: 3 << 20), created: 1, modified: 1)
-        for key in UInt8(1)...3 { batcher.add(RevertStep(key: [key], current: nil, target: large)) }
+        for key in UInt8(1)...3 { batcher.add(WriteStep(key: [key], current: nil, target: large)) }
         #expect(batcher.next(isLast: false)?.map(\.key) == [[1], [2]])
         #expect(batcher.next(isLast: false) == nil)
         #expect(batcher.next(isLast: true)?.map(\.key) == [[3]])

@@ -28,16 +28,17 @@ struct V3OutputTests {
         #expect(outcome.out == #"{"succeeded":true,"responses":[\#(operations)]}\#n"#)
     }
 
-    @Test
-    func jsonOfOurOwnClientAlsoHasTheOldNames() async throws {
+    @Test(arguments: [("3.5", "response_range"), ("3.4", "ResponseRange")])
+    func jsonOfOurOwnClientHasEachResponseOnce(release: String, name: String) async throws {
         let outcome = try await GRPCStubServer.run { _, _ in
             .messages(#"{"responses":[{"response_range":{}}]}"#)
         } _: { server in
             await etcdctl(
-                ["--endpoints", server.url, "txn", "-w", "json"], flags: ["--command-timeout", "60s"], input: "\n\n\n",
+                ["--endpoints", server.url, "txn", "-w", "json", "--etcd-version", release],
+                flags: ["--command-timeout", "60s"], input: "\n\n\n",
                 environment: ["ETCDCTL_API": "3"], program: "etclitectl")
         }
-        #expect(outcome.out == #"{"responses":[{"Response":{"response_range":{},"ResponseRange":{}}}]}\#n"#)
+        #expect(outcome.out == #"{"responses":[{"Response":{"\#(name)":{}}}]}\#n"#)
     }
 
     @Test

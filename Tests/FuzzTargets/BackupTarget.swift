@@ -65,7 +65,7 @@ private func repairChecksums(of file: String) throws {
 
 /// Returns the findings of `check` in the restored directory, or nil if `restore` rejects the source.
 func restoreAndCheck(_ source: String, into directory: String) throws -> [Finding]? {
-    guard (try? Restore(name: nil, peerURLs: nil, token: "fuzz").run(source, into: directory)) != nil else {
+    guard (try? Restore(name: nil, peerURLs: nil, bump: 0).run(source, into: directory)) != nil else {
         return nil
     }
     return try Check.run(directory).findings

@@ -26,7 +26,7 @@ extension FuzzTarget {
         for record in Records.split(input) {
             _ = ObjectKey(record)?.bytes()
             for value in [record, wrapObject(record)] {
-                let display = ValueDisplay(value)
+                let display = ValueDisplay(value, of: record)
                 var output = display.lines + [display.summary]
                 if let object = KubernetesObject(value, modRevision: 1, options: .init(showsManagedFields: true)) {
                     output += [object.tree.yaml] + object.diff(from: previous ?? object)

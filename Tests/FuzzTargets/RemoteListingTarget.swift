@@ -1,4 +1,4 @@
-import HistoryStore
+import Archiving
 
 extension FuzzTarget {
     /// The names in a remote archive, one a line.

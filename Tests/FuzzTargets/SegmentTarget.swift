@@ -1,3 +1,4 @@
+import Archiving
 import Codec
 import Foundation
 import History

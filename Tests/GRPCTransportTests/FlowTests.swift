@@ -42,7 +42,7 @@ struct FlowTests {
         _ = session.takeOutput(into: ByteBuffer(), maxBytes: 1000)
         func respond(on stream: UInt32, bytes: Int) -> SendQueue {
             session.receive(ByteBuffer(bytes: TestClient.frame(1, 5, stream, TestClient.headerBlock("/t/Hold"))))
-            session.sendHeaders(GRPCStatus.head(), on: StreamID(stream), endsStream: false)
+            session.sendHeaders(GRPCStatus.head, on: StreamID(stream), endsStream: false)
             let queue = SendQueue()
             queue.append(OutputPiece(ByteBuffer(repeating: 1, count: bytes)))
             session.send(queue, on: StreamID(stream))

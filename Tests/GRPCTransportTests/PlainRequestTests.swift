@@ -122,12 +122,12 @@ struct PlainRequestTests {
     }
 
     @Test(arguments: [false, true])
-    func escapedHeadIsChargedAtItsDecodedSize(isComplete: Bool) throws {
+    func escapedHeadIsChargedAtItsSizeInMemory(isComplete: Bool) throws {
         let client = try TestClient(http: http)
-        // 10,000 bytes beyond ASCII.
+        // 10,000 bytes beyond ASCII, which are escaped once the block is complete.
         let fields = Array(repeating: ("x", String(repeating: "é", count: 50)), count: 100)
         try client.send(1, isComplete ? 5 : 1, 1, Self.head("GET", "/hold", fields))
-        #expect(client.server.budget.usedBytes >= 30_000)
+        #expect(client.server.budget.usedBytes >= (isComplete ? 30_000 : 10_000))
     }
 
     @Test func streamIsNotChunkedAndResetClosesIt() throws {

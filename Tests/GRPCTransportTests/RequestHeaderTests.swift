@@ -41,7 +41,9 @@ struct RequestHeaderTests {
             ("5S", .seconds(5)), ("20m", .milliseconds(20)), ("1n", .nanoseconds(1)), ("99999999H", .hours(320_255)),
             ("S", nil), ("123456789m", nil), ("-1S", nil), ("1x", nil), ("", nil),
         ]
-        for (text, duration) in durations { #expect(CallMetadata.duration(ofTimeout: text) == duration, "\(text)") }
+        for (text, duration) in durations {
+            #expect(CallMetadata.duration(ofTimeout: text.utf8) == duration, "\(text)")
+        }
     }
 
     @Test func fieldThatHTTP2ForbidsResetsOnlyItsStream() throws {

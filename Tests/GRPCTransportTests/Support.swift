@@ -24,7 +24,7 @@ final class TestResponder: GRPCResponder {
             call.onMessage = { call.send($0) }
             call.onInputEnd = { call.finish(.ok) }
         case "/t/Metadata":
-            let text = "\(call.token ?? "-") \(call.hasLeader ?? "-") \(call.authorization ?? "-")"
+            let text = "\(call.token ?? "-") \(call.requiresLeader ? "true" : "-") \(call.authorization ?? "-")"
             call.onMessage = { _ in
                 call.send(ByteBuffer(string: text))
                 call.finish(.ok)

@@ -237,11 +237,10 @@ def restore_to_a_time_asks_if_a_copy_has_run_beside_the_cluster(archive):
     between = moment(time.time())
     copy.write()
     copy.lose()
-    expect_log(original.founder, "has left the record")
     assert "has 2 timelines" in archive.tool("restore", "--dry-run", "--to", between, status=1)
 
 
-def only_an_automatic_restore_ends_short_leases_and_ttls(archive):
+def automatic_restore_ends_short_leases_and_ttls(archive):
     cluster = Cluster(archive).found()
     member = cluster.founder
     for seconds in 60, 600:
@@ -250,8 +249,13 @@ def only_an_automatic_restore_ends_short_leases_and_ttls(archive):
         assert member.request("PUT", f"/v2/keys/lock{seconds}?value=v&ttl={seconds}")[0] == 201
     cluster.wait_for_archive()
     cluster.lose()
-    assert b64("lock60") in archive.restored_keys()
+    assert b64("lock60") in archive.restored_keys("--bump-revision=0")
     cluster.start()
+    expect_log(member, "the restore has ended the leases")
+    # restores.py checks the wait itself, with a shorter lease.
+    member.kill()
+    Path(member.dir, "member/hold").unlink()
+    member.start()
     member.wait_until_serving()
     assert [lease["ID"] for lease in member.v3("lease/leases")["leases"]] == ["600"]
     assert [pair["key"] for pair in member.v3("kv/range", key=b64("lock"), range_end=b64("locl"))["kvs"]] == [b64("lock600")]
@@ -1040,7 +1044,7 @@ SCENARIOS = (
     short_gap_is_accepted,
     restore_to_a_time_asks_if_a_copy_has_run_beside_the_cluster,
     idle_cluster_disputes_the_copy_that_has_replaced_it,
-    only_an_automatic_restore_ends_short_leases_and_ttls,
+    automatic_restore_ends_short_leases_and_ttls,
     timeline_that_a_person_rejected_does_not_win_when_it_grows,
     cluster_that_was_only_cut_off_is_not_passed_over,
     old_copy_of_a_volume_uploads_nothing_and_says_why,

@@ -20,8 +20,8 @@ struct GoldenFrameTests {
         bytes: 9)
     private let snapshot = Array("123456789".utf8)
 
-    /// Most samples of a handshake end before its optional fields: the import ID, and one more byte.
-    private func frame(_ handshake: Handshake, without count: Int = 9) -> ByteBuffer {
+    /// Most samples of a handshake end before the import ID, which is optional.
+    private func frame(_ handshake: Handshake, without count: Int = 8) -> ByteBuffer {
         var writer = ByteWriter()
         handshake.encode(into: &writer)
         return Frame.wrap([FrameKind.handshake.rawValue] + writer.bytes.dropLast(count))
@@ -34,9 +34,13 @@ struct GoldenFrameTests {
         }
         var imported = Handshake(.messages, from: identity, to: MemberID(2))
         imported.importID = 7
-        frames["handshake, imported"] = frame(imported, without: 1)
+        frames["handshake, imported"] = frame(imported, without: 0)
         let newer = Handshake(.messages, from: identity, to: MemberID(2))
-        frames["handshake, early commits"] = Frame.wrap(.handshake, newer.encode)
+        // Release 1.4 appends this byte.
+        frames["handshake, early commits"] = Frame.wrap(.handshake) {
+            newer.encode(into: &$0)
+            $0.write(UInt8(1))
+        }
         let newerReply = HandshakeReply(handshake: newer, rejection: nil)
         #expect(HandshakeReply(newerReply.frame) == newerReply)
         let reasons = Golden.numbers(of: HandshakeRejection.Reason.self).map { HandshakeRejection.Reason(rawValue: $0) }
@@ -46,7 +50,7 @@ struct GoldenFrameTests {
                 rejection: reason.map { .init($0, "no") })
             #expect(HandshakeReply(reply.frame) == reply)
             frames["handshake reply, " + (reason.map { "\($0)" } ?? "accepted")] = Frame.wrap(
-                Array(reply.frame.dropLast(9)))
+                Array(reply.frame.dropLast(8)))
         }
         for source in Golden.numbers(of: ClockReading.Source.self).compactMap(ClockReading.Source.init) {
             frames["time, \(source)"] = Frame.wrap(
@@ -99,7 +103,7 @@ struct GoldenFrameTests {
 
     @Test func memberUnderstandsTheMessageStream() throws {
         let member = try TestMember(2)
-        let client = try connect(to: member, with: "handshake, messages")
+        let client = try connect(to: member, with: "handshake, early commits")
         try send(
             "addresses", "time, leader", "disk space", "messages", "first part", "last part", "ping", on: client,
             expecting: "pong")

@@ -156,11 +156,11 @@ struct PeerHandshakeTests {
         let handshake = Handshake(.snapshot, from: identity, to: MemberID(2))
         let handshakeHex =
             "0202" + "0201000000000000" + "0100000000000000" + "0200000000000000" + "06332e342e3233" + "05312e302e3001"
-            + "0000000000000000" + "01"
+            + "0000000000000000"
         #expect(
             String(decoding: Handshake.preface, as: UTF8.self) == "ETCLITE/PEER/1\r\n" && Handshake.preface.count == 16)
         let frame = Frame.wrap(.handshake) { handshake.encode(into: &$0) }
-        #expect(hex(frame) == "32000000" + "eed134e0" + "01" + handshakeHex)
+        #expect(hex(frame) == "31000000" + "b176f05c" + "01" + handshakeHex)
         let rejection = HandshakeRejection(.senderRemoved, "gone")
         #expect(
             HandshakeReply(handshake: handshake, rejection: rejection).frame

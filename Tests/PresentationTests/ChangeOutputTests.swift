@@ -29,9 +29,9 @@ struct ChangeOutputTests {
         let padding = String(repeating: "p", count: 70)
         let text = change(state(#"{"pad":"\#(padding)","n":1}"#), state(#"{"pad":"\#(padding)","n":2}"#)).text
         #expect(text.hasSuffix("\n    -  \"n\": 1\n    +  \"n\": 2\n     }"))
-        let spaced = Transition(from: state(#"["\#(padding)"]"#), to: state(#"[ "\#(padding)"]"#))
+        let spaced = Transition(from: state(#"["\#(padding)"]"#), to: state(#"[ "\#(padding)"]"#), of: [])
         #expect(spaced.diff.first?.contains("differ only") == true)
-        let removed = Transition(from: state(String(repeating: "line\n", count: 300)), to: nil).diff
+        let removed = Transition(from: state(String(repeating: "line\n", count: 300)), to: nil, of: []).diff
         #expect(removed.count == 201 && removed[0] == "-line" && removed[200].contains("100 more lines"))
     }
 
@@ -88,5 +88,19 @@ struct PrefixUsageTests {
         #expect(
             usage.report.json.line.hasPrefix(
                 #"{"prefix":"","keys":300,"bytes":2985,"oldRevisionBytes":0,"groups":[{"prefix":"150/","keys":3,"#))
+    }
+
+    @Test func diffOfLargeBinaryValuesShowsTheFirstDifferences() {
+        func diff(changing offsets: some Sequence<Int>) -> [String] {
+            let old = [UInt8](repeating: 0, count: 20_000)
+            var new = old
+            for offset in offsets { new[offset] = 1 }
+            let states = [old, new].map { KeyState(value: $0, created: 1, modified: 1) }
+            return Transition(from: states[0], to: states[1], of: []).diff
+        }
+        #expect(
+            diff(changing: [0, 19_999]).filter { $0.hasPrefix("+") }.map { $0.prefix(7) } == ["+000000", "+004e10"])
+        let long = diff(changing: 4096..<20_000)
+        #expect(long.count == 201 && long[4].hasPrefix("-001000") && long[200].hasPrefix("… (more lines"))
     }
 }

@@ -1,3 +1,5 @@
+import Presentation
+
 func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
 /// Encodes a length-delimited protobuf field.
@@ -17,4 +19,9 @@ func entry(_ number: Int, _ key: String, _ value: String) -> [UInt8] { field(num
 /// Encodes an object as kube-apiserver stores it.
 func stored(kind: String, apiVersion: String = "v1", _ fields: [UInt8]...) -> [UInt8] {
     bytes("k8s\0") + field(1, field(1, apiVersion), field(2, kind)) + field(2, fields.reduce([], +))
+}
+
+extension ValueDisplay {
+    /// For a value whose key does not matter.
+    init(_ bytes: [UInt8]) { self.init(bytes, of: []) }
 }

@@ -1,3 +1,4 @@
+import Archiving
 import History
 import HistoryStore
 import Raft
@@ -41,8 +42,8 @@ private final class CompressedArchive {
     }
 
     func expectRestore(_ plan: ArchiveRestore, gives index: Int) throws {
-        _ = try plan.run(as: Restore(name: nil, peerURLs: nil, token: "t"), into: scratch("new"))
-        #expect(try ModelLog.State(of: scratch("new"), bump: plan.bump) == log.states[index])
+        _ = try plan.run(as: Restore(name: nil, peerURLs: nil, bump: 0), into: scratch("new"))
+        #expect(try ModelLog.State(of: scratch("new")) == log.states[index])
         try FileOperations.removeTree(scratch("new"))
     }
 

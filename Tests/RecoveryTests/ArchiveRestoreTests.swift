@@ -1,5 +1,5 @@
+import Archiving
 import History
-import HistoryStore
 import MVCC
 import Raft
 import Recovery
@@ -12,7 +12,7 @@ import Testing
 @Suite("Point-in-time restore from an archive")
 struct ArchiveRestoreTests {
     private let scratch = TestDirectory()
-    private let member = Restore(name: nil, peerURLs: nil, token: "t")
+    private let member = Restore(name: nil, peerURLs: nil, bump: 0)
 
     @Test(arguments: Soak.seeds(1, soak: 20))
     func restoreEqualsModelAtEveryIndex(seed: UInt64) throws {
@@ -29,7 +29,7 @@ struct ArchiveRestoreTests {
             let plan = try ArchiveRestore(scratch("archive"), to: .index(UInt64(index)))
             let report = try plan.run(as: member, into: scratch("new"))
             try #require(
-                try ModelLog.State(of: scratch("new"), bump: 1_000_000_000) == log.states[index], "index \(index)")
+                try ModelLog.State(of: scratch("new")) == log.states[index], "index \(index)")
             #expect(report.replay.start.index == (index < 30 ? 0 : index < 48 ? 30 : 48))
             #expect(
                 report.replay.comparisons.lastHashIndex ?? 0 >= index, "a recorded hash must confirm index \(index)")
@@ -67,10 +67,10 @@ struct ArchiveRestoreTests {
         func restore(_ archive: String, as name: String, to index: UInt64) throws -> Identity {
             try ArchiveRestore(scratch(archive), to: .index(index))
                 .run(
-                    as: Restore(name: name, peerURLs: urls[name], otherMembers: urls, token: "t"),
+                    as: Restore(name: name, peerURLs: urls[name], otherMembers: urls, bump: 0),
                     into: scratch("\(name)\(index)")
                 )
-                .identity
+                .member.identity
         }
         let first = try restore("one", as: "a", to: 40)
         let second = try restore("two", as: "b", to: 40)
@@ -89,36 +89,28 @@ struct ArchiveRestoreTests {
         let text = failure { try ArchiveRestore(scratch("archive")) }
         #expect(Set(ids).count == 2 && ids.allSatisfy(text.contains) && text.hasSuffix("--timeline"), "\(text)")
         #expect(failure { try ArchiveRestore(scratch("archive"), timeline: "1-2") }.contains("has no timeline 1-2"))
-        _ = try ArchiveRestore(scratch("archive"), timeline: ids[1], bump: 0).run(as: member, into: scratch("new"))
+        _ = try ArchiveRestore(scratch("archive"), timeline: ids[1]).run(as: member, into: scratch("new"))
         #expect(try ModelLog.State(of: scratch("new")) == other.states[60])
         #expect(try RestoreVerification(scratch("archive")).timelines.map(\.replays.count) == [1, 1])
     }
 
     @Test func restoreOfTimelineDirectoryAllowsForTheTimelinesBesideIt() throws {
         let ours = try ArchivingMember(scratch("a"), ModelLog()).archive(to: scratch("archive"))
-        #expect(try ArchiveRestore(ours).bump == 1_000_000_000)
+        let other = ModelLog(seed: 2)
+        try ArchivingMember(scratch("b"), other).archive(to: scratch("archive"))
         try FileOperations.makeDirectories(scratch("archive/123456789abcdef0-1234"))
-        let plan = try ArchiveRestore(ours)
-        #expect(
-            plan.bump == 2_000_000_000 && plan.notices.contains { $0.contains("123456789abcdef0-1234 is unreadable") })
-    }
-
-    @Test func restoreOfSeveralMembersRejectsABumpThatAnotherTimelineHasRaised() throws {
-        let ours = try ArchivingMember(scratch("a"), ModelLog()).archive(to: scratch("archive"))
-        // A member that was restored first has begun its timeline.
-        try FileOperations.makeDirectories(scratch("archive/123456789abcdef0-1234"))
-        let second = Restore(name: "b", peerURLs: ["http://b:2380"], otherMembers: ["a": ["http://a:2380"]], token: "t")
-        let text = failure { try ArchiveRestore(ours).run(as: second, into: scratch("new")) }
-        #expect(text.hasSuffix("--bump-revision 2000000000") && !FileOperations.exists(scratch("new")), "\(text)")
-        _ = try ArchiveRestore(ours, bump: 1_000_000_000).run(as: second, into: scratch("new"))
+        let plan = try ArchiveRestore(ours, to: .index(10))
+        let ends = [ModelLog(), other].map { max(UInt64($0.states[60].revision), $0.states[60].keysIndex) }
+        #expect(plan.informed(member).knownEnd == ends.max())
+        #expect(plan.notices.contains { $0.contains("123456789abcdef0-1234 is unreadable") })
     }
 
     @Test func secondBumpKeepsRejectingTheRevisionsThatTheFirstSkipped() throws {
         let log = ModelLog()
         let archive = try ArchivingMember(scratch("a"), log).archive(to: scratch("archive"))
-        _ = try ArchiveRestore(archive, bump: 100).run(as: member, into: scratch("first"))
+        _ = try ArchiveRestore(archive).run(as: Restore(name: nil, peerURLs: nil, bump: 100), into: scratch("first"))
         _ = try Backup.make(of: scratch("first"), to: scratch("backup"))
-        _ = try Restore(name: nil, peerURLs: nil, token: "t", indexBump: 50).run(
+        _ = try Restore(name: nil, peerURLs: nil, bump: 50).run(
             scratch("backup"), into: scratch("second"))
         let revisions = try DirectoryStatus(scratch("second")).revisions
         let old = log.states[60].revision
@@ -172,8 +164,8 @@ struct CorruptArchiveTests {
     private func restore(to index: Int?) throws -> String {
         defer { try? FileOperations.removeTree(scratch("new")) }
         let text = failure {
-            try ArchiveRestore(scratch("archive"), to: index.map { .index(UInt64($0)) }, bump: 0)
-                .run(as: Restore(name: nil, peerURLs: nil, token: "t"), into: scratch("new"))
+            try ArchiveRestore(scratch("archive"), to: index.map { .index(UInt64($0)) })
+                .run(as: Restore(name: nil, peerURLs: nil, bump: 0), into: scratch("new"))
         }
         if text.isEmpty { #expect(try ModelLog.State(of: scratch("new")) == log.states[index ?? 60]) }
         #expect(FileOperations.exists(scratch("new")) == text.isEmpty && !FileOperations.exists(scratch("new.partial")))

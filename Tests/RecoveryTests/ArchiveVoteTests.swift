@@ -27,11 +27,11 @@ struct ArchiveVoteTests {
         for index in [44, 60] {
             let error = failure {
                 try ArchiveRestore(archive, to: .index(UInt64(index)))
-                    .run(as: Restore(name: nil, peerURLs: nil, token: "t"), into: scratch("new\(index)"))
+                    .run(as: Restore(name: nil, peerURLs: nil, bump: 0), into: scratch("new\(index)"))
             }
             try #require(error.isEmpty == (goodCopies == 2), "\(error)")
             if error.isEmpty {
-                #expect(try ModelLog.State(of: scratch("new\(index)"), bump: 1_000_000_000) == log.states[index])
+                #expect(try ModelLog.State(of: scratch("new\(index)")) == log.states[index])
             }
         }
         if goodCopies == 2 {

@@ -124,11 +124,11 @@ struct CorruptionDetectionTests {
     func backupWithBitFlipIsRejectedOrRestoresSameTree() throws {
         let scratch = TestDirectory()
         let sample = try SampleDirectory(scratch("d"))
-        let manifest = try Backup.make(of: sample.path, to: scratch("b"))
+        let manifest = try Backup.make(of: sample.path, to: scratch("b")).manifest
         let bytes = try #require(FileManager.default.contents(atPath: scratch("b")))
         let seed = UInt64.random(in: 0...UInt64.max)
         var generator = SeededGenerator(seed: seed)
-        let restore = Restore(name: "n", peerURLs: ["http://localhost:2380"], token: "t")
+        let restore = Restore(name: "n", peerURLs: ["http://localhost:2380"], bump: 0)
         var rejected = 0
         for number in 0..<80 {
             let position = Int.random(in: bytes.indices, using: &generator)

@@ -28,7 +28,7 @@ struct CounterRangeTests {
         try connection.execute("UPDATE \(assignment)")
         connection.close()
         #expect(throws: StorageError.self) {
-            try Restore(name: nil, peerURLs: nil, token: "t").run(scratch("backup"), into: scratch("restored"))
+            try Restore(name: nil, peerURLs: nil, bump: 0).run(scratch("backup"), into: scratch("restored"))
         }
     }
 }

@@ -16,8 +16,8 @@ struct FreshnessTests {
     private let payloads = [1, 2, 3].map { MemberFixture.add($0) } + ["4", "5", "6", "7"].map(MemberFixture.put)
 
     /// One of three members, whose databases prove only 4 entries to be committed.
-    private func member(logEnd: Int, history: [EntryPayload]) throws -> String {
-        let member = try MemberFixture(scratch("data"), Array(payloads.prefix(logEnd)), commit: 4, applied: 4)
+    private func member(logEnd: Int, history: [EntryPayload], log: [EntryPayload]? = nil) throws -> String {
+        let member = try MemberFixture(scratch("data"), Array((log ?? payloads).prefix(logEnd)), commit: 4, applied: 4)
         try FileOperations.makeDirectories(member.directory.history)
         let store = try StateWriter(scratch("lost.db"), maxV2Events: 1000)
         let machine = try StateMachine(reader: store.reader(), maxV2Events: 1000)
@@ -37,7 +37,7 @@ struct FreshnessTests {
         let path = try member(logEnd: 7, history: Array(payloads.prefix(6)))
         let tail = UncommittedTail(committed: 6, last: 7)
         #expect(try DirectoryStatus(path).uncommittedTail == tail)
-        #expect(try Backup.make(of: path, to: scratch("backup")).applied.index == 6)
+        #expect(try Backup.make(of: path, to: scratch("backup")).manifest.applied.index == 6)
         #expect(try Compaction.run(path, into: scratch("compacted")).uncommittedTail == tail)
         #expect(try Check.run(path).notes.contains { $0.contains("1 entry at the end of the log") })
         #expect(try Replay(to: .latest).run(path, into: scratch("new")).uncommittedTail == tail)
@@ -53,29 +53,29 @@ struct FreshnessTests {
 
     @Test func historyBeyondTheLogIsReplayedAndOtherwiseNamed() throws {
         let path = try member(logEnd: 5, history: payloads)
-        var notices: [String] = []
-        #expect(try Backup.make(of: path, to: scratch("backup"), warn: { notices.append($0) }).applied.index == 5)
-        #expect(notices.contains { $0.contains("entries 6 to 7 are omitted") }, "\(notices)")
+        let (manifest, doubt) = try Backup.make(of: path, to: scratch("backup"))
+        #expect(manifest.applied.index == 5)
+        #expect(doubt.notices.contains { $0.contains("entries 6 to 7 are omitted") }, "\(doubt.notices)")
         for (name, moment) in [("latest", Moment.latest), ("time", .time(SampleDirectory.startTime + 1))] {
             #expect(try Replay(to: moment).run(path, into: scratch(name)).state.applied.index == 7)
         }
     }
 
-    @Test(arguments: [5, 7] as [Int])
-    func backupIsDoubtfulOnlyIfTheHistoryIsAheadOfTheLog(logEnd: Int) throws {
-        let path = try member(logEnd: logEnd, history: payloads)
-        var isDoubtful = false
-        _ = try Backup.make(of: path, to: scratch("backup"), onDoubt: { isDoubtful = true })
-        #expect(isDoubtful == (logEnd == 5))
+    @Test(arguments: [true, false])
+    func copyOfAStoppedMemberIsDoubtfulIfItHasOtherVoters(isAlone: Bool) throws {
+        let log = payloads.prefix(isAlone ? 1 : 3) + [MemberFixture.put("v"), .empty]
+        let path = try MemberFixture(scratch("data"), Array(log), commit: Index(UInt64(log.count)), applied: log.count)
+            .path
+        #expect(try Restore.backUp(path, into: scratch("copy")).isDoubtful == !isAlone)
+        #expect(try EtcdExport.run(path, to: scratch("export")).isDoubtful == !isAlone)
+        #expect(try SavedSnapshot(path + "/member/snap/db").isDoubtful == !isAlone)
+        #expect(try Replay(to: .latest).run(path, into: scratch("new")).isDoubtful == !isAlone)
     }
 
-    @Test(arguments: [true, false])
-    func backupOfAStoppedMemberIsDoubtfulIfItOmitsAWrite(isWrite: Bool) throws {
-        let log = Array(payloads.prefix(4)) + [.empty, isWrite ? MemberFixture.put("5") : .empty]
-        let member = try MemberFixture(scratch("data"), log, commit: 4, applied: 4)
-        #expect(try Restore.backUp(member.path, into: scratch("copy")).isDoubtful == isWrite)
-        #expect(try EtcdExport.run(member.path, to: scratch("export")).isDoubtful == isWrite)
-        #expect(try SavedSnapshot(member.path + "/member/snap/db").isDoubtful == isWrite)
+    @Test func backupOfASoleMemberIsDoubtfulIfTheHistoryIsAheadOfTheLog() throws {
+        let history = payloads.prefix(1) + ["2", "3", "4", "5", "6"].map(MemberFixture.put)
+        let path = try member(logEnd: 5, history: Array(history), log: Array(history))
+        #expect(try Backup.make(of: path, to: scratch("backup")).doubt.isDoubtful)
     }
 
     @Test func viewWithACatalogDoesNotOpenClosedSegmentsAgain() throws {

@@ -59,7 +59,7 @@ struct HiddenSchemaTests {
         }
         let copies = [
             failure {
-                _ = try Restore(name: nil, peerURLs: nil, token: "t").run(scratch("backup"), into: scratch("new"))
+                _ = try Restore(name: nil, peerURLs: nil, bump: 0).run(scratch("backup"), into: scratch("new"))
             },
             failure { _ = try SnapshotFile.verify(scratch("snapshot"), cluster: cluster) },
         ]

@@ -31,7 +31,7 @@ struct HistoryReplayTests {
         if condition == "flipped" { try ArchivingMember.corrupt(table: "newest", of: directory.stateDatabase) }
         let before = contents(directory.history)
         let report = try Replay().run(directory.path, into: scratch("new"))
-        #expect(report.start.index == 30 && report.replayed == 30 && report.uncommittedTail == nil)
+        #expect(report.replay.start.index == 30 && report.replay.replayed == 30 && report.uncommittedTail == nil)
         #expect(report.replay.comparisons.entries == 25 && report.replay.comparisons.lastHashIndex == 55)
         #expect((report.isSameAsSource == true) == ["intact", "flipped"].contains(condition))
         #expect(try ModelLog.State(of: scratch("new")) == log.states[60])
@@ -60,14 +60,15 @@ struct HistoryReplayTests {
         let directory = try member()
         try ArchivingMember.corrupt(table: "revisions", of: directory.history + ArchivingMember.base(30))
         let report = try Replay().run(directory.path, into: scratch("new"))
-        #expect(report.start.index == 15 && report.skipped.contains { "\($0)".contains(ArchivingMember.base(30)) })
+        #expect(
+            report.replay.start.index == 15 && report.skipped.contains { "\($0)".contains(ArchivingMember.base(30)) })
         #expect(try ModelLog.State(of: scratch("new")) == log.states[60])
     }
 
     @Test func gapIsBridgedOnlyByTheStateDatabase() throws {
         let directory = try member()
         try FileOperations.remove(directory.history + ArchivingMember.segment(31, 45))
-        #expect(try Replay().run(directory.path, into: scratch("new")).start == .storedState(55))
+        #expect(try Replay().run(directory.path, into: scratch("new")).replay.start == .storedState(55))
         try removeState(of: directory)
         let text = failure { try Replay().run(directory.path, into: scratch("none")) }
         #expect(
@@ -96,7 +97,7 @@ struct HistoryReplayTests {
             (.revision(Int64(state.keysIndex)), .v2, log.states.firstIndex { $0.keysIndex == state.keysIndex }),
         ]
         for (number, (moment, space, expected)) in cases.enumerated() {
-            var replay = Replay(to: moment)
+            var replay = Replay(exactlyTo: moment)
             replay.space = space
             #expect(
                 Int(try replay.run(directory.path, into: scratch("\(number)")).state.applied.index.value) == expected,

@@ -260,7 +260,7 @@ struct HostileFileTests {
         let sample = try Self.sample.get().copy(to: scratch("d"))
         _ = try Backup.make(of: sample.path, to: scratch("b"))
         try edit(scratch("b"), sql)
-        let restore = Restore(name: "n", peerURLs: ["http://localhost:2380"], token: "t")
+        let restore = Restore(name: "n", peerURLs: ["http://localhost:2380"], bump: 0)
         #expect(throws: StorageError.self) { try restore.run(scratch("b"), into: scratch("n")) }
         #expect(!FileManager.default.fileExists(atPath: scratch("n")))
         #expect(!FileManager.default.fileExists(atPath: scratch("n.partial")))
@@ -269,7 +269,7 @@ struct HostileFileTests {
     @Test("A file that is not a backup is rejected with an error that names it")
     func nonBackupFileIsRejectedWithItsPath() throws {
         let scratch = TestDirectory()
-        let restore = Restore(name: "n", peerURLs: ["http://localhost:2380"], token: "t")
+        let restore = Restore(name: "n", peerURLs: ["http://localhost:2380"], bump: 0)
         let sample = try SampleDirectory(scratch("d"))
         try Data("no database, but long enough to be taken for one".utf8).write(
             to: URL(fileURLWithPath: scratch("text")))

@@ -157,7 +157,7 @@ struct MVCCCorruptionDetectionTests {
         try edit(backup, as: .scratch, sql)
         let messages: [String] = [
             try Check.run(directory.path).findings.description,
-            errorText { _ = try Restore(name: nil, peerURLs: nil, token: "t").run(backup, into: scratch("new")) },
+            errorText { _ = try Restore(name: nil, peerURLs: nil, bump: 0).run(backup, into: scratch("new")) },
             errorText { _ = try KeyListing(backup) },
         ]
         for text in messages { #expect(text.contains(expected), "\(messages)") }
@@ -225,7 +225,7 @@ struct CheckCostTests {
                 "size": try #require(FileOperations.size(backup)),
                 "compact": try bytesRead { _ = try Compaction.run(directory, into: directory + ".compacted") },
                 "restore": try bytesRead {
-                    _ = try Restore(name: nil, peerURLs: nil, token: "t").run(backup, into: directory + ".restored")
+                    _ = try Restore(name: nil, peerURLs: nil, bump: 0).run(backup, into: directory + ".restored")
                 },
                 "etcdctl's backup": try bytesRead { _ = try Restore.backUp(directory, into: directory + ".new") },
                 "hash": try bytesRead { _ = try StateSummary(StateReader(path: backup, as: .immutable)) },

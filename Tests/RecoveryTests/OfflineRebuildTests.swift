@@ -74,7 +74,7 @@ struct OfflineRebuildTests {
         let scratch = TestDirectory()
         let sample = try SampleDirectory(scratch("d"), .init(killed: killed))
         let before = contents(sample.path)
-        let manifest = try Backup.make(of: sample.path, to: scratch("b"))
+        let manifest = try Backup.make(of: sample.path, to: scratch("b")).manifest
         #expect(contents(sample.path) == before)
         #expect(manifest.stateHash == sample.hash.hex)
         #expect(manifest.applied == LogPosition(index: 300, term: 3))
@@ -103,18 +103,18 @@ struct OfflineRebuildTests {
         let scratch = TestDirectory()
         let sample = try SampleDirectory(scratch("d"))
         _ = try Backup.make(of: sample.path, to: scratch("b"))
-        let restore = Restore(name: "new", peerURLs: ["http://10.0.0.1:2380"], token: "t")
+        let restore = Restore(name: "new", peerURLs: ["http://10.0.0.1:2380"], bump: 0)
         let report = try restore.run(scratch("b"), into: scratch("n"))
-        #expect(report.identity.member != SampleDirectory.member)
-        #expect(report.identity.cluster != SampleDirectory.cluster)
-        #expect(report.keysIndex == sample.model.index)
+        #expect(report.member.identity.member != SampleDirectory.member)
+        #expect(report.member.identity.cluster != SampleDirectory.cluster)
+        #expect(report.member.counters.keysIndex == sample.model.index)
         try expectSameTree(scratch("n"), sample)
         #expect(try Check.run(scratch("n")).findings == [])
         let server = try start(scratch("n"))
-        #expect(server.log.identity == report.identity)
+        #expect(server.log.identity == report.member.identity)
         #expect(server.applier.applied == LogPosition(index: 300, term: 3))
         #expect(server.applier.tree.index == sample.model.index)
-        #expect(server.applier.members.map(\.id) == [report.identity.member])
+        #expect(server.applier.members.map(\.id) == [report.member.identity.member])
         #expect(server.applier.members.map(\.peerURLs) == [["http://10.0.0.1:2380"]])
         guard
             case .cleared = try server.applier.searchEvents(
@@ -130,14 +130,12 @@ struct OfflineRebuildTests {
             Issue.record("a watch at the next index must wait")
             return
         }
-        #expect(try restore.run(scratch("b"), into: scratch("same")).identity == report.identity)
         var other = restore
-        other.token = "u"
-        other.indexBump = 1000
+        other.bump = 1000
         let bumped = try other.run(scratch("b"), into: scratch("other"))
-        #expect(bumped.identity.member != report.identity.member)
+        #expect(bumped.member.identity.member != report.member.identity.member)
         #expect(try KeyListing(scratch("other")).index == sample.model.index + 1000)
-        other.indexBump = .max
+        other.bump = .max
         #expect(throws: StorageError.self) { try other.run(scratch("b"), into: scratch("far")) }
         #expect(throws: StorageError.self) { try restore.run(scratch("b"), into: scratch("n")) }
         #expect(!FileManager.default.fileExists(atPath: scratch("far.partial")))
@@ -150,8 +148,8 @@ struct OfflineRebuildTests {
         let before = contents(sample.path)
         let report = try Replay().run(sample.path, into: scratch("n"))
         #expect(contents(sample.path) == before)
-        #expect(report.start == .empty)
-        #expect(report.replayed == 300)
+        #expect(report.replay.start == .empty)
+        #expect(report.replay.replayed == 300)
         #expect(report.isSameAsSource == true)
         #expect(report.state.hash == sample.hash)
         let check = try Check.run(scratch("n"))
@@ -192,8 +190,8 @@ struct OfflineRebuildTests {
         let scratch = TestDirectory()
         let sample = try SampleDirectory(scratch("d"), .init(compactedUpTo: 200))
         let report = try Replay().run(sample.path, into: scratch("n"))
-        #expect(report.start == .storedState(260))
-        #expect(report.replayed == 40)
+        #expect(report.replay.start == .storedState(260))
+        #expect(report.replay.replayed == 40)
         #expect(report.state.hash == sample.hash)
         #expect(try Check.run(scratch("n")).findings == [])
         try expectSameTree(scratch("n"), sample)
@@ -203,18 +201,19 @@ struct OfflineRebuildTests {
     }
 
     @Test(
-        "A compacted directory has the same state and identity, and an empty log", arguments: [nil, 100] as [UInt64?])
-    func compactionKeepsStateAndIdentityAndEmptiesLog(compactedUpTo: UInt64?) throws {
+        "A compacted directory has the same state and identity, and only the entries that tree.db lacks",
+        arguments: [nil, 100] as [UInt64?])
+    func compactionKeepsStateAndIdentityAndDropsFlushedEntries(compactedUpTo: UInt64?) throws {
         let scratch = TestDirectory()
         let sample = try SampleDirectory(scratch("d"), .init(compactedUpTo: compactedUpTo, killed: true))
         let before = contents(sample.path)
         let report = try Compaction.run(sample.path, into: scratch("n"))
         #expect(contents(sample.path) == before)
         #expect(report.state.hash == sample.hash)
-        #expect(report.compactedEntries == 300 - (compactedUpTo ?? 0))
+        #expect(report.compactedEntries == 260 - (compactedUpTo ?? 0))
         #expect(try #require(FileOperations.size(DataDirectory(path: scratch("n")).log)) < 200_000)
         let status = try DirectoryStatus(scratch("n"))
-        #expect(status.entries == 0)
+        #expect(status.entries == 40 && status.stored == 260)
         #expect(status.applied == LogPosition(index: 300, term: 3))
         #expect(status.identity.member == SampleDirectory.member)
         #expect(status.events == sample.model.index)
@@ -245,7 +244,7 @@ struct OfflineRebuildTests {
     func corruptIncomingBackupLeavesNoFiles() throws {
         let scratch = TestDirectory()
         let sample = try SampleDirectory(scratch("d"))
-        let manifest = try Backup.make(of: sample.path, to: scratch("b"))
+        let manifest = try Backup.make(of: sample.path, to: scratch("b")).manifest
         let bytes = [UInt8](try #require(FileManager.default.contents(atPath: scratch("b"))))
         func receive(_ bytes: [UInt8], _ hash: String?) throws -> CopyManifest {
             let incoming = try IncomingBackup(to: scratch("c"))
@@ -264,7 +263,7 @@ struct OfflineRebuildTests {
     @Test("An existing backup is replaced only by a complete new one")
     func onlyVerifiedBackupReplacesExistingFile() throws {
         let scratch = TestDirectory()
-        let manifest = try Backup.make(of: SampleDirectory(scratch("d")).path, to: scratch("b"))
+        let manifest = try Backup.make(of: SampleDirectory(scratch("d")).path, to: scratch("b")).manifest
         let bytes = [UInt8](try #require(FileManager.default.contents(atPath: scratch("b"))))
         #expect(FileManager.default.createFile(atPath: scratch("c"), contents: Data("the last one".utf8)))
         func receive(_ bytes: [UInt8]) throws -> CopyManifest {
@@ -283,7 +282,7 @@ struct OfflineRebuildTests {
     @Test(arguments: [true, false])
     func overlappingDownloadsToOneNameLeaveOneWholeBackup(isReplacing: Bool) throws {
         let scratch = TestDirectory()
-        let manifest = try Backup.make(of: SampleDirectory(scratch("d")).path, to: scratch("b"))
+        let manifest = try Backup.make(of: SampleDirectory(scratch("d")).path, to: scratch("b")).manifest
         let bytes = [UInt8](try #require(FileManager.default.contents(atPath: scratch("b"))))
         do {
             let first = try IncomingBackup(to: scratch("c"), isReplacing: isReplacing)
@@ -309,7 +308,7 @@ struct OfflineRebuildTests {
         #expect(FileManager.default.createFile(atPath: wal, contents: Data(bytes)))
         let error = #expect(throws: StorageError.self) { try Backup.make(of: sample.path, to: scratch("b")) }
         #expect(error?.description.contains("etcliteutl salvage") == true, "\(error?.description ?? "")")
-        let manifest = try Backup.make(ofStateIn: sample.path, to: scratch("b"))
+        let manifest = try Backup.make(ofStateIn: sample.path, to: scratch("b")).manifest
         #expect(manifest.applied.index == 260 && manifest.member == SampleDirectory.member)
         try FileManager.default.removeItem(atPath: wal)
         #expect(throws: StorageError.self) { try Replay().run(sample.path, into: scratch("r")) }

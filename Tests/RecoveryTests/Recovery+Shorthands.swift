@@ -3,7 +3,13 @@ import Recovery
 import StorageFiles
 
 extension Replay {
-    init(to index: UInt64) { self.init(to: .index(index)) }
+    init(to index: UInt64) { self.init(exactlyTo: .index(index)) }
+
+    /// Keeps the revisions and the leases, for a comparison with a model.
+    init(exactlyTo moment: Moment?) {
+        self.init(to: moment)
+        bump = 0
+    }
 }
 
 extension ArchiveRestore {

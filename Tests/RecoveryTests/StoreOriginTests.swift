@@ -88,7 +88,7 @@ struct StoreOriginTests {
         let new = DataDirectory(path: scratch("new"))
         var bump: Int64 = 0
         func restore(_ file: String, into path: String) throws {
-            var restore = Restore(name: nil, peerURLs: nil, token: "t", indexBump: UInt64(bump))
+            var restore = Restore(name: nil, peerURLs: nil, bump: UInt64(bump))
             restore.marksCompacted = origin == .markedCompacted
             _ = try restore.run(file, into: path)
         }

@@ -49,13 +49,11 @@ struct UncommittedTailTests {
 
     @Test func backupsOmitAndReportUncommittedTail() throws {
         let source = try deposedLeader()
-        var reported: UncommittedTail?
-        _ = try Backup.make(of: source.path, to: scratch("backup"), onOmittedTail: { reported = $0 })
-        #expect(reported == tail)
+        #expect(try Backup.make(of: source.path, to: scratch("backup")).doubt.omittedTail == tail)
         #expect(try value(in: scratch("backup")) == "committed")
         let export = try EtcdExport.run(source.path, to: scratch("export"))
         #expect(export.revision == 3 && export.notices.first == tail?.omissionNotice)
-        #expect(export.notices.contains { $0.contains("can lack writes") })
+        #expect(export.notices.contains { $0.contains("other voters") })
         #expect(try Restore.backUp(source.path, into: scratch("new")).notices.contains { $0.contains("2 entries") })
         #expect(try value(in: scratch("new")) == "committed")
     }
@@ -70,7 +68,7 @@ struct UncommittedTailTests {
             #expect(try Replay().run(source.path, into: new.path).uncommittedTail == tail)
         }
         #expect(try Check.run(new.path).findings == [])
-        #expect(try DirectoryReader.storedState(new).state.applied.index == 5)
+        #expect(try DirectoryReader(new).currentState().applied.index == 5)
         let log = try LogStore(new.log)
         #expect(log.hardState == source.hardState && log.identity.member == Fixture.identity.member)
         #expect(try log.entries(after: 5, limit: 10) == Array(source.entries[5...]))

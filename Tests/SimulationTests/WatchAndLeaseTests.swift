@@ -14,7 +14,7 @@ struct WatchAndLeaseTests {
             "leases expired", "leases revoked", "leases ended with keys", "lease checkpoints",
             "writes of several entries",
             "snapshots installed", "large deletions", "revisions delivered in pieces", "detached reads",
-            "reads compared with the model",
+            "reads compared with the model", "reads on the loop", "reads that missed on the loop",
         ]
         for seed in UInt64(1)...6 where Soak.isEnabled || !missing.isEmpty {
             var settings = SimulationSettings()

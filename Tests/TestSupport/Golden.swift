@@ -16,23 +16,21 @@ package enum Golden {
         }
     }()
 
-    /// The releases that have every table. Of the earlier ones only the stored files are kept, with their contents and
-    /// migrations, because all their other facts are also those of 1.3.
-    package static let completeReleases: [String] = releases.filter { !["1.0", "1.1", "1.2"].contains($0) }
-
     /// The release that `tools/generate/golden` is adding.
     private static let newRelease = getenv("ETCLITE_NEW_GOLDEN").map { String(cString: $0) }
 
     /// Returns the facts of the table `name` that a release has and `current` lacks. Records the table of a new
-    /// release.
-    package static func brokenFacts(_ name: String, _ current: Table, in releases: [String] = completeReleases) throws
+    /// release. An older release lacks the tables whose facts are all those of a later one too.
+    package static func brokenFacts(_ name: String, _ current: Table, in releases: [String] = releases) throws
         -> [String]
     {
         if let newRelease, releases.contains(newRelease), !Files.exists(path(name, newRelease)) {
             let lines = current.sorted { $0.key < $1.key }.flatMap { [$0.key] + $0.value.sorted().map { "  " + $0 } }
             try Files.write(lines.flatMap { ($0 + "\n").utf8 }, to: path(name, newRelease))
         }
-        return try releases.flatMap { release in
+        let recorded = releases.filter { Files.exists(path(name, $0)) }
+        precondition(!recorded.isEmpty, "no release has the table \(name)")
+        return try recorded.flatMap { release in
             try table(name, of: release).flatMap { subject, facts in
                 facts.subtracting(current[subject] ?? []).map { "\(release), \(subject): \($0)" }
             }
@@ -41,7 +39,9 @@ package enum Golden {
 
     /// Returns the subjects of `current` that no release has.
     package static func unrecorded(_ name: String, _ current: Table) throws -> [String] {
-        Set(current.keys).subtracting(try completeReleases.flatMap { try table(name, of: $0).keys }).sorted()
+        Set(current.keys).subtracting(
+            try releases.filter { Files.exists(path(name, $0)) }.flatMap { try table(name, of: $0).keys }
+        ).sorted()
     }
 
     package static func table(_ name: String, of release: String) throws -> Table {

@@ -3,7 +3,7 @@
 name: etclite
 
 x-member: &member
-  image: localhost/etclite:1.4.0
+  image: localhost/etclite:1.5.0
   user: "10001:10001"
   read_only: true
   tmpfs: [/tmp]

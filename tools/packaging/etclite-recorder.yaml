@@ -13,7 +13,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: recorder
-      image: localhost/etclite:1.4.0
+      image: localhost/etclite:1.5.0
       command:
         - etcliteutl
         - record

@@ -1,14 +1,14 @@
-"""Finalizes format 2 in clusters that began on release 1.3. two_builds.py describes the arguments.
+"""Takes clusters of the old release from format 1 to 2, and mixes the restores of both. two_builds.py describes the arguments.
 
 Some kills need failpoints, which only a build for the tests has. With another build, they come a moment later.
 """
 
-import contextlib
+import base64
 import signal
 import subprocess
 
-from two_builds import (NEW, OLD, SHORT_LOG, WORK, LoadedCluster, Member, Recorder, Unavailable, cleanup, initial_cluster,
-                        make_leader, query, restore, run, start_cluster, step, wait)
+from two_builds import (NEW, OLD, SHORT_LOG, WORK, LoadedCluster, Member, Recorder, cleanup, expect_keys, initial_cluster, make_leader,
+                        query, restore, run, start_cluster, step, wait)
 
 HAS_FAILPOINTS = b"ETCLITE_FAILPOINT" in (NEW / "etclite").read_bytes()
 
@@ -26,7 +26,7 @@ class RollingUpgrade(LoadedCluster):
 
     def __init__(self):
         self.remote = f":local:{WORK / 'remote'}"
-        super().__init__("abc", [*SHORT_LOG, "--archive-remote", self.remote])
+        super().__init__("abc", [*SHORT_LOG, "--archive-remote", self.remote], in_format_1=True)
         self.recorder = Recorder(self.members)
         self.good = self.members[0].put("app/setting", "right")["header"]["revision"]
 
@@ -36,16 +36,8 @@ class RollingUpgrade(LoadedCluster):
         a.stop()
         self.catch_up_by_snapshot(a, NEW)
         self.switch(b, NEW, signal.SIGKILL)
-        assert "(c) does not support format 2" in a.finalize("--yes", succeeds=False)
-        for member in self.members:
-            with contextlib.suppress(Unavailable):
-                member.upgrade(format=2)
-                raise AssertionError(f"{member.name} has finalized although c is old")
-        c.stop()
-        assert "(c) is not connected" in a.finalize("--yes", succeeds=False)
-        c.start(NEW)
+        make_leader(a, self.members)
         wait_until_finalizable(a)
-        assert "Nothing was changed" in a.finalize(succeeds=False)
         self.heal(a)
         assert a.upgrade()["format"] == 1
 
@@ -68,29 +60,25 @@ class RollingUpgrade(LoadedCluster):
 
     def finalize(self):
         a, b, c = self.members
-        step("forward again")
-        for member in self.members:
-            self.switch(member, NEW, failpoint="tree.migrated" if member is b else "")
-        step(f"the longest time without an acknowledged write was {self.load.longest_pause():.2f} s")
-        step("finalize; b dies within its migration, c before it has the entry, and a just after its response")
-        make_leader(a, self.members)
-        wait_until_finalizable(a)
+        step("forward again; the cluster finalizes itself, and b dies within its migration")
+        self.switch(a, NEW)
+        self.switch(b, NEW, failpoint="tree.migrated")
         self.index_before_finalizing = int(a.status()["raftIndex"])
-        c.process.send_signal(signal.SIGSTOP)
-        assert a.upgrade(format=2)["format"] == 2
-        c.stop(signal.SIGKILL)
+        c.stop()
+        c.spawn(NEW)
         if HAS_FAILPOINTS:
             assert b.process.wait(60) == -signal.SIGKILL and not is_migrated(b.state)
         else:
+            wait("the new format", lambda: b.upgrade()["format"] == 2)
             b.stop(signal.SIGKILL)
-        a.stop(signal.SIGKILL)
-        b.expect_no_rollback("cannot be rolled back")
-        a.spawn(NEW)
-        b.start(NEW)
-        c.spawn(OLD)
-        c.expect_exit("the cluster has a newer format")
-        assert not is_migrated(c.state)
-        self.catch_up_by_snapshot(c, NEW)
+        step("back in format 2, and forward")
+        b.start(OLD)
+        for member in self.members:
+            wait("the migration", lambda member=member: is_migrated(member.state))
+        assert "nothing to finalize" in a.finalize("--yes")
+        for member, programs in ((a, OLD), (c, OLD), (a, NEW), (b, NEW), (c, NEW)):
+            self.switch(member, programs)
+        step(f"the longest time without an acknowledged write was {self.load.longest_pause():.2f} s")
 
     def heal(self, member):
         step("a member heals")
@@ -134,76 +122,59 @@ class RollingUpgrade(LoadedCluster):
         before = Member("before-finalizing")
         run(NEW / "etcliteutl", "restore", "--archive-remote", self.remote, "--to", f"@{self.good}", *before.identity)
         before.start(OLD)
-        report = run(OLD / "etcliteutl", "restore", "--archive", self.archive, "--data-dir", WORK / "partial", succeeds=False)
-        assert "cannot be rolled back" in report and "Choose" not in report, report
-        for command in (["verify", self.archive], ["status", a.directory, b.directory]):
-            report = run(OLD / "etcliteutl", *command, succeeds=False)
-            assert "newer" in report.splitlines()[-1], report
-        for name, source, migrated in (("salvaged-old", WORK / "before.db", False), ("salvaged-new", b.directory, True)):
-            run(NEW / "etcliteutl", "salvage", source, "--into", WORK / name)
-            assert is_migrated(WORK / name / "member/tree.db") == migrated
+        run(OLD / "etcliteutl", "verify", self.archive)
+        run(NEW / "etcliteutl", "salvage", WORK / "before.db", "--into", WORK / "salvaged")
+        assert not is_migrated(WORK / "salvaged/member/tree.db")
 
 
-def add_learner(name, members):
-    learner = Member(name)
-    members[0].call("/v3/cluster/member/add", {"peerURLs": [learner.peer_url], "isLearner": True})
-    learner.flags = [*initial_cluster([*members, learner]), "--initial-cluster-state=existing"]
-    return learner
+def restores():
+    [source] = start_cluster({"source": OLD})
+    source.put("/key", "value")
+    source.call("/v2/keys/v2/key", "value=value", "PUT")
+    source.call("/v3/kv/put", {"key": "bGF0aW4x", "value": base64.b64encode("©".encode("latin-1")).decode()})
+    keys = source.keys()
+    source.stop()
+    backup, snapshot = WORK / "source.db", WORK / "source.etcd"
+    run(OLD / "etcliteutl", "backup", source.directory, backup)
+    run(OLD / "etcliteutl", "export", backup, snapshot)
 
+    def restore_three(names, tool, file):
+        members = [Member(name) for name in names]
+        for member in members:
+            run(tool / "etcliteutl", "restore", file, *member.identity, *initial_cluster(members))
+        return members
 
-def join():
-    step("a learner must support the format too, and an old program cannot join afterwards")
-    [founder] = start_cluster({"founder": OLD}, ["--max-learners=2"])
-    founder.stop()
-    founder.start(NEW)
-    learner = add_learner("learner", [founder])
-    assert "is not connected" in founder.finalize("--yes", succeeds=False)
-    learner.start(NEW)
-    learner.stop()
-    learner.start(OLD)
-    wait("the learner's handshake", lambda: "does not support" in founder.finalize("--yes", succeeds=False))
-    learner.stop()
-    learner.start(NEW)
-    wait_until_finalizable(founder)
-    assert "is finalized" in founder.finalize("--yes") and "nothing to finalize" in founder.finalize("--yes")
-    late = add_learner("late", [founder, learner])
-    wait("the addition", lambda: len(learner.upgrade()["members"]) == 3)
-    late.spawn(OLD)
-    late.expect_exit("which has format 2")
-    assert not late.data()
-    late.start(NEW)
-    wait("the migration", lambda: is_migrated(late.state))
-
-
-def race():
-    step("a member is rolled back while the finalizing entry is not yet committed")
-    members = x, y, z = start_cluster(dict.fromkeys("xyz", OLD), ["--election-timeout=5000"])
+    step("what the old release has restored, but never started, starts")
+    restore("old-sole", OLD, NEW, [backup], keys)
+    members = restore_three("def", OLD, backup)
+    for member, programs in zip(members, (NEW, OLD, NEW)):
+        member.spawn(programs)
     for member in members:
-        member.stop()
-        member.start(NEW)
-    make_leader(x, members)
-    # The commit waits for this slow disk.
-    y.stop()
-    y.start(NEW, failpoint="log.append.begin:10000ms")
-    wait_until_finalizable(x)
-    z.process.send_signal(signal.SIGSTOP)
-    with contextlib.suppress(Unavailable):
-        x.call("/etclite/upgrade", {"format": 2}, seconds=1)
-    wait("the entry", lambda: query(x.raft_log, "SELECT count(*) FROM log WHERE kind = 2 AND operation = 7"))
-    z.stop(signal.SIGKILL)
-    z.spawn(OLD)
-    wait("z to reject the entry", lambda: "cannot apply it" in z.log.read_text())
-    z.expect_exit("the cluster has a newer format")
-    z.start(NEW)
-    assert z.upgrade()["format"] == 2
+        expect_keys(member, keys)
+    step("what it has imported in format 1 gets right views")
+    members = restore_three("ghi", OLD, snapshot)
+    for member in members:
+        member.spawn(NEW)
+    for member in members:
+        wait("the migration", lambda member=member: is_migrated(member.state))
+        assert query(member.state, "SELECT value FROM v3_keys WHERE key = 'latin1'") == "X'A9'"
+    step("the old release refuses hosts that have yet to agree, and runs them afterwards")
+    members = restore_three("jkl", NEW, backup)
+    members[0].spawn(OLD)
+    members[0].expect_exit("cannot start without its log")
+    for programs in (NEW, OLD):
+        for member in members:
+            member.spawn(programs)
+        for member in members:
+            expect_keys(member, keys)
+        for member in members:
+            member.stop()
 
 
 def bootstrap():
-    step("a new cluster waits beside an old member, and then finalizes itself")
+    step("a new cluster that began beside an old member gets format 2")
     for names, flags in (("pq", []), ("st", ["--auto-join"])):
-        members = new, old = start_cluster(dict(zip(names, (NEW, OLD))), flags)
-        new.put("/key", "value")
-        assert old.upgrade()["format"] == 1
+        members = _, old = start_cluster(dict(zip(names, (NEW, OLD))), flags)
         old.stop()
         old.start(NEW)
         for path in (path for member in members for path in (member.state, member.raft_log)):
@@ -219,7 +190,7 @@ def rolling():
     upgrade.verify()
 
 
-for scenario in (join, bootstrap, *[race] * HAS_FAILPOINTS, rolling):
+for scenario in (restores, bootstrap, rolling):
     with cleanup:
         scenario()
 step("passed")

@@ -153,21 +153,9 @@ class Member:
         pairs = [[base64.b64decode(pair[field]).decode() for field in ("key", "value")] for pair in v3]
         return dict(pairs + [[node["key"], node["value"]] for node in v2])
 
-    def data(self):
-        files = [*self.directory.glob("member/**/*.db"), *self.directory.glob("member/*.db-wal")]
-        return {path: path.read_bytes() for path in files if path.stat().st_size > 0}
-
     def expect_exit(self, message):
         status, log = self.process.wait(60), self.log.read_text()
         assert status == 1 and message in log.splitlines()[-1] and "healing" not in log, log[-2000:]
-
-    def expect_no_rollback(self, message):
-        before = self.data()
-        self.spawn(OLD)
-        self.expect_exit(message)
-        report = run(OLD / "etcliteutl", "check", self.directory, succeeds=False)
-        assert message in report and "salvage" not in report and "replay" not in report, report
-        assert self.data() == before, f"the old program has changed the files of {self.name}"
 
 
 def initial_cluster(members):
@@ -181,6 +169,23 @@ def start_cluster(programs_by_name, flags=()):
         member.spawn(programs_by_name[member.name])
     for member in members:
         wait(f"{member.name} to serve", member.serves)
+    return members
+
+
+def start_in_format_1(names, flags):
+    """Starts members of the old build as if they had come from 1.3. A new cluster would finalize once its last member runs."""
+    *first, last = members = [Member(name) for name in names]
+    for member in members:
+        member.flags = [*initial_cluster(members), *flags]
+    for _ in range(2):
+        for member in first:
+            if member.process:
+                member.stop()
+                (member.directory / "member/new-cluster").unlink()
+            member.spawn(OLD)
+        for member in first:
+            wait(f"{member.name} to serve", member.serves)
+    last.start(OLD)
     return members
 
 
@@ -239,7 +244,7 @@ def expect_keys(member, expected):
 
 def restore(name, tool, server, source, expected):
     member = Member(name)
-    run(tool / "etcliteutl", "restore", *source, *member.identity)
+    run(tool / "etcliteutl", "restore", *source, "--single-member", *member.identity)
     member.start(server)
     expect_keys(member, expected)
     member.stop()
@@ -276,9 +281,10 @@ class Recorder:
 class LoadedCluster:
     """Three members of the old build, with an archive."""
 
-    def __init__(self, names, flags=()):
+    def __init__(self, names, flags=(), in_format_1=False):
         self.archive = WORK / f"archive-{names}"
-        self.members = start_cluster(dict.fromkeys(names, OLD), ["--archive-interval=5s", "--archive-dir", self.archive, *flags])
+        flags = ["--archive-interval=5s", "--archive-dir", self.archive, *flags]
+        self.members = start_in_format_1(names, flags) if in_format_1 else start_cluster(dict.fromkeys(names, OLD), flags)
         self.load = Load(self.members)
         self.load.advance()
 

@@ -5,10 +5,10 @@ import Recovery
 import StorageFiles
 
 /// Such as `1 key` or `2 keys`.
-func counted(_ number: Int, _ noun: String) -> String { "\(number) \(noun)\(number == 1 ? "" : "s")" }
+package func counted(_ number: Int, _ noun: String) -> String { "\(number) \(noun)\(number == 1 ? "" : "s")" }
 
 /// The message of any error of these commands, without `Error:`.
-func reason(for error: any Error) -> String {
+package func reason(for error: any Error) -> String {
     switch error {
     case let error as HistoryError: error.message
     case let error as StorageError: error.commandMessage

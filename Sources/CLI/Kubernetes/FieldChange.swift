@@ -35,8 +35,10 @@ package struct FieldChange: Equatable, Sendable {
 
     private typealias Children = [(label: Label, side: Side)]
 
-    static func compare(_ old: Side?, _ new: Side?, into changes: inout [FieldChange]) {
+    static func between(_ old: Side, _ new: Side) -> [FieldChange] {
+        var changes: [FieldChange] = []
         compare(old, new, path: [], into: &changes)
+        return changes
     }
 
     private static func compare(_ old: Side?, _ new: Side?, path: [Label], into changes: inout [FieldChange]) {

@@ -49,19 +49,12 @@ package struct KubernetesObject: Sendable {
 
     /// Returns the fields that differ, except `resourceVersion`. A hidden value that changed is listed with its
     /// placeholders.
-    package func changes(from old: KubernetesObject) -> [FieldChange] {
-        var changes: [FieldChange] = []
-        FieldChange.compare(old.side, side, into: &changes)
-        return changes
-    }
+    package func changes(from old: KubernetesObject) -> [FieldChange] { FieldChange.between(old.side, side) }
 
     private var side: FieldChange.Side {
-        func withoutVersion(_ tree: JSONValue) -> JSONValue {
-            let metadata = tree.member("metadata")?.setting("resourceVersion", to: nil)
-            return .object(
-                tree.members.map { ($0.name, $0.name.elementsEqual("metadata".utf8) ? metadata ?? .null : $0.value) })
-        }
-        return FieldChange.Side(actual: withoutVersion(revealed ?? tree), shown: withoutVersion(tree))
+        FieldChange.Side(
+            actual: (revealed ?? tree).removingMetadata("resourceVersion"),
+            shown: tree.removingMetadata("resourceVersion"))
     }
 
     private static let serverMetadata = [
@@ -93,6 +86,14 @@ package struct KubernetesObject: Sendable {
 }
 
 extension JSONValue {
+    /// The object without this member of its metadata. All other members keep their order.
+    func removingMetadata(_ name: String) -> JSONValue {
+        .object(
+            members.map {
+                ($0.name, $0.name.elementsEqual("metadata".utf8) ? $0.value.setting(name, to: nil) : $0.value)
+            })
+    }
+
     fileprivate func removing(path: ArraySlice<String>) -> JSONValue {
         guard let name = path.first else { return self }
         return setting(name, to: path.count == 1 ? nil : member(name)?.removing(path: path.dropFirst()))

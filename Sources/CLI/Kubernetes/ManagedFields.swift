@@ -124,13 +124,5 @@ extension KubernetesObject {
     }
 
     /// `tree` as kubectl shows it by default, of an object that was decoded with its managed fields.
-    package var treeWithoutManagedFields: JSONValue {
-        .object(
-            tree.members.map {
-                (
-                    $0.name,
-                    $0.name.elementsEqual("metadata".utf8) ? $0.value.setting("managedFields", to: nil) : $0.value
-                )
-            })
-    }
+    package var treeWithoutManagedFields: JSONValue { tree.removingMetadata("managedFields") }
 }

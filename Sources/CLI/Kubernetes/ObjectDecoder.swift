@@ -7,9 +7,11 @@ struct ObjectDecoder {
     private typealias Wire = ProtobufMessage.Value
 
     /// The decoded form is many times larger. etcd accepts 1.5 MiB by default.
-    private static let maxBytes = 2 << 20
+    static let maxBytes = 2 << 20
     /// Deeper messages are shown as bytes. This bounds the recursion, and how often a byte is examined.
     private static let maxDepth = 24
+    /// `clusterName`, which all metadata had up to Kubernetes 1.24, and `initializers`. kube-apiserver drops them too.
+    private static let removedMetadata: [Int] = [15, 16]
     /// The values that `omitempty` leaves out.
     private static let emptyValues: [JSONValue] = [.null, .bool(false), JSONValue(0), .string([])]
 
@@ -35,12 +37,14 @@ struct ObjectDecoder {
             guard decoder.remainingFields >= 0 else { return nil }
             numberNames = decoder.numberNames
             return tree.setting("apiVersion", to: JSONValue(apiVersion)).setting("kind", to: JSONValue(kind))
-        case .json: return parseJSON(value)
+        case .json(let text): return parseJSON(text)
         case .encrypted, nil: return nil
         }
     }
 
-    private mutating func decodeMessage(_ message: ProtobufMessage, _ fields: [APITypes.Field]) -> JSONValue {
+    private mutating func decodeMessage(
+        _ message: ProtobufMessage, _ fields: [APITypes.Field], dropping dropped: [Int] = []
+    ) -> JSONValue {
         remainingFields -= max(message.fields.count, fields.count)
         guard remainingFields >= 0 else { return .null }
         depth += 1
@@ -57,6 +61,7 @@ struct ObjectDecoder {
                 members.append((field.name, value))
             }
         }
+        for number in dropped { unread[number] = nil }
         for (number, values) in unread.sorted(by: { $0.key < $1.key }) {
             let guesses = values.map { decodeUnknown($0) }
             let name: [UInt8] = Array(String(number).utf8)
@@ -97,7 +102,8 @@ struct ObjectDecoder {
             return ProtobufMessage(bytes).flatMap { Self.unwrap($0, as: wrapper) }
         case (.message(let name), .bytes(let bytes)):
             guard depth < Self.maxDepth, let message = ProtobufMessage(bytes) else { return nil }
-            return decodeMessage(message, APITypes.fields(of: name))
+            return decodeMessage(
+                message, APITypes.fields(of: name), dropping: name == "meta/v1.ObjectMeta" ? Self.removedMetadata : [])
         default: return nil
         }
     }

@@ -33,7 +33,7 @@ package struct ObjectMetadata: Equatable, Sendable {
             self.apiVersion = apiVersion
             self.kind = kind
             if let message = ProtobufMessage(body)?.message(1) { readMetadata(message) }
-        case .json: guard (try? readDocument(value)) == true else { return nil }
+        case .json(let text): guard (try? readDocument(text)) == true else { return nil }
         case .encrypted, nil: return nil
         }
         if kind.isEmpty { return nil }

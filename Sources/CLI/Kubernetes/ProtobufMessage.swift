@@ -85,7 +85,7 @@ struct ProtobufMessage {
         return rest.prefix(Int(count))
     }
 
-    private static func readVarint(_ rest: inout ArraySlice<UInt8>) -> UInt64? {
+    static func readVarint(_ rest: inout ArraySlice<UInt8>) -> UInt64? {
         var value: UInt64 = 0
         for shift in stride(from: 0, to: 64, by: 7) {
             guard let byte = rest.popFirst() else { return nil }

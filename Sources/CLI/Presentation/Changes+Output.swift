@@ -6,8 +6,8 @@ import OperatorText
 
 extension KeyState {
     /// The value and the counters, under the names that the key's API gives them.
-    package func json(in space: KeySpace) -> JSONValue {
-        let contents: JSONValue = isDirectory ? ["dir": true] : .contents(value)
+    package func json(of key: [UInt8], in space: KeySpace) -> JSONValue {
+        let contents: JSONValue = isDirectory ? ["dir": true] : .contents(value, of: key)
         switch space {
         case .v2:
             return contents.adding([
@@ -37,7 +37,7 @@ extension KeyChange {
     }
 
     /// One line with the heading and the values. A diff follows if a value is long.
-    package var text: String { Transition(from: before, to: after).text(heading: heading) }
+    package var text: String { Transition(from: before, to: after, of: key).text(heading: heading) }
 
     /// The output of `history`. The brief form has no values.
     package func output(isJSON: Bool, isBrief: Bool) -> String {
@@ -48,7 +48,10 @@ extension KeyChange {
     package var json: JSONValue { headingJSON.adding(statesJSON(before: before)) }
 
     fileprivate func statesJSON(before: KeyState?) -> JSONValue {
-        ["before": before?.json(in: space) ?? JSONValue.null, "after": after?.json(in: space) ?? JSONValue.null]
+        [
+            "before": before?.json(of: key, in: space) ?? JSONValue.null,
+            "after": after?.json(of: key, in: space) ?? JSONValue.null,
+        ]
     }
 
     var headingJSON: JSONValue {
@@ -69,7 +72,7 @@ extension KeyDifference {
     private var heading: String { ColumnLayout.padded(kind, to: 7) + "  " + KeyFormat.format(key) }
 
     /// One line with the kind, key and values. A diff follows if a value is long.
-    package var text: String { Transition(from: before, to: after).text(heading: heading) }
+    package var text: String { Transition(from: before, to: after, of: key).text(heading: heading) }
 
     /// The fields of the key's last change, if that is known, with `change` for the kind and the state before its first
     /// change as `before`.

@@ -20,6 +20,9 @@ package struct DumpLine: Equatable, Sendable {
 
     // MARK: Writing
 
+    /// The last line of a dump that has failed.
+    package static let failure: [UInt8] = Array(#"{"error":"the dump has failed, and lacks keys"}\#n"#.utf8)
+
     /// Appends the line for a key. It has no revisions, so that it changes only with the key's contents.
     package static func append(_ key: [UInt8], _ state: KeyState, in space: KeySpace, to text: inout [UInt8]) {
         let isKeyText: Bool = SafeText.isText(key[...]) && !looksEncoded(key)
@@ -50,6 +53,10 @@ package struct DumpLine: Equatable, Sendable {
         guard SafeText.isUTF8(text[...]) else { throw Invalid(reason: "it is not UTF-8; save the file as UTF-8") }
         var fields: Fields = Fields()
         var reader: JSONReader = JSONReader(text)
+        guard !reader.consume("[") else {
+            throw Invalid(
+                reason: "it begins an array, but each line must be one JSON object; split it with jq -c '.[]'")
+        }
         do {
             try reader.expect("{")
             var isFirst: Bool = true
@@ -110,9 +117,16 @@ package struct DumpLine: Equatable, Sendable {
 
         /// An unknown field is an error, because it may change the meaning of the others, as in Consul's export.
         mutating func read(_ name: String, from reader: inout JSONReader) throws {
+            /// Parsing an array takes many times its size.
+            func scalar() throws -> JSONValue {
+                guard !reader.consume("["), !reader.consume("{") else {
+                    throw Invalid(reason: "\(name) must be a string; put it in quotes")
+                }
+                return try reader.parseValue()
+            }
             func set(_ field: inout [UInt8]?) throws {
                 guard field == nil else { throw Invalid(reason: "\(name) is given twice") }
-                guard case .string(let text) = try reader.parseValue() else {
+                guard case .string(let text) = try scalar() else {
                     throw Invalid(reason: "\(name) must be a string; put it in quotes")
                 }
                 field = text
@@ -124,17 +138,23 @@ package struct DumpLine: Equatable, Sendable {
             case "valueBase64": try set(&valueBase64)
             case "api": try set(&api)
             case "dir":
-                guard case .bool(let flag) = try reader.parseValue() else {
+                guard case .bool(let flag) = try scalar() else {
                     throw Invalid(reason: "dir must be true or false")
                 }
                 isDirectory = flag
             case "lease", "expiration", "ttl":
-                if ![.null, .string([]), JSONValue(0)].contains(try reader.parseValue()) { expires = true }
+                if ![.null, .string([]), JSONValue(0)].contains(try scalar()) { expires = true }
             // The other fields of `ls -w json`.
             case "createRevision", "modRevision", "version", "createdIndex", "modifiedIndex":
-                _ = try reader.parseValue()
+                _ = try scalar()
             case "header", "kvs", "count", "create_revision", "mod_revision":
                 throw Invalid(reason: DumpLine.etcdctlReason)
+            case "error": throw Invalid(reason: "the dump that wrote it has failed, so it lacks keys")
+            case "flags":
+                throw Invalid(
+                    reason:
+                        "this is an export of Consul, whose values are in base64; rename value to valueBase64, and remove flags"
+                )
             default:
                 throw Invalid(
                     reason:

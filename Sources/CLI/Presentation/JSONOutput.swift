@@ -54,8 +54,9 @@ extension JSONValue: JSONConvertible, ExpressibleByDictionaryLiteral {
     }
 
     /// The member for a key's value, or `hidden` for a Kubernetes Secret.
-    package static func contents(_ value: [UInt8]) -> JSONValue {
-        ObjectMetadata(value)?.isSecret == true ? ["hidden": true] : ["value": JSONBytes(value)]
+    package static func contents(_ value: [UInt8], of key: [UInt8]) -> JSONValue {
+        ObjectMetadata(value)?.isSecret ?? StoredValue.mayBeSecret(value, at: key)
+            ? ["hidden": true] : ["value": JSONBytes(value)]
     }
 
     package var json: JSONValue { self }

@@ -42,8 +42,9 @@ package enum LineDiff {
             let removed: ArraySlice<String> = rest.prefix { $0.utf8.first == UInt8(ascii: "-") }
             var added: [String] = Array(rest.dropFirst(removed.count).prefix { $0.utf8.first == UInt8(ascii: "+") })
             var block: [String] = removed.isEmpty && added.isEmpty ? [first] : Array(removed)
-            for (offset, (old, new)) in zip(removed, added).enumerated() {
-                let common: Int = zip(old.unicodeScalars, new.unicodeScalars).dropFirst().prefix { $0 == $1 }.count
+            for (offset, (old, new)) in zip(removed, added).prefix(count).enumerated() {
+                let common: Int = zip(old.unicodeScalars, new.unicodeScalars).dropFirst().lazy.prefix { $0 == $1 }.count
+                { _ in true }
                 guard common > length / 2, max(old.utf8.count, new.utf8.count) > length else { continue }
                 block[offset] = "-…" + String(old.unicodeScalars.dropFirst(common - length / 20))
                 added[offset] = "+…" + String(new.unicodeScalars.dropFirst(common - length / 20))

@@ -14,11 +14,13 @@ package struct Transition {
     private let old: ValueDisplay?
     private let new: ValueDisplay?
 
-    package init(from before: KeyState?, to after: KeyState?, options: KubernetesObject.Options = .init()) {
+    package init(
+        from before: KeyState?, to after: KeyState?, of key: [UInt8], options: KubernetesObject.Options = .init()
+    ) {
         self.before = before
         self.after = after
-        old = before.map { ValueDisplay($0.value, options: options) }
-        new = after.map { ValueDisplay($0.value, options: options) }
+        old = before.map { ValueDisplay($0.value, of: key, options: options) }
+        new = after.map { ValueDisplay($0.value, of: key, options: options) }
     }
 
     /// One line, such as `"a" -> "b"` or `"b" -> (none)`.
@@ -32,20 +34,33 @@ package struct Transition {
     /// everything.
     package var diff: [String] {
         guard diffIsNeeded else { return [] }
-        if [old, new].allSatisfy({ $0 == nil || $0?.format == .encrypted }) { return [] }
+        if [old, new].allSatisfy({ $0 == nil || $0?.format == .encrypted || $0?.format == .hidden }) { return [] }
         let fields = old?.decoded.flatMap { new?.decoded?.diff(from: $0) }
-        var lines = fields ?? LineDiff.unified(from: old?.lines ?? [], to: new?.lines ?? [])
+        let end: Int? = endOfShownBytes
+        func shown(_ display: ValueDisplay?) -> [String] { display.map { end.map($0.dump) ?? $0.lines } ?? [] }
+        var lines = fields ?? LineDiff.unified(from: shown(old), to: shown(new))
         let example = fields == nil ? "white space" : "managedFields"
         if lines.isEmpty { return ["(the values differ only in bytes that are not shown, such as \(example))"] }
         if before == nil || after == nil { lines.removeFirst() }
         let omitted = lines.count - Self.maxLines
+        let more: String = end == nil ? "\(omitted) more lines" : "more lines"
         return LineDiff.shortened(lines, count: Self.maxLines, length: Self.maxLineLength)
-            + (omitted > 0 ? ["… (\(omitted) more lines; the JSON output of `diff` has the whole values)"] : [])
+            + (omitted > 0 ? ["… (\(more); the JSON output of `diff` has the whole values)"] : [])
     }
 
     /// Returns `heading` and the summary on one line, followed by the indented diff.
     package func text(heading: String) -> String {
         (["\(heading)  \(summary)"] + diff.map { "    " + $0 }).joined(separator: "\n")
+    }
+
+    /// For binary values, where their dumps have differed in more lines than are shown. A whole dump takes long to make.
+    private var endOfShownBytes: Int? {
+        guard [old, new].allSatisfy({ $0 == nil || $0?.format == .binary }) else { return nil }
+        let first: [UInt8] = before?.value ?? []
+        let second: [UInt8] = after?.value ?? []
+        return stride(from: 0, to: max(first.count, second.count), by: 16).lazy
+            .filter { first.dropFirst($0).prefix(16) != second.dropFirst($0).prefix(16) }
+            .dropFirst(Self.maxLines + 1).first { _ in true }
     }
 
     private var diffIsNeeded: Bool {

@@ -12,9 +12,7 @@ extension ObjectKey {
     }
 
     /// For example `deployments web -n shop`.
-    package var argumentText: String {
-        SafeText.escaped(arguments.map(SafeText.shellQuoted).joined(separator: " ").utf8)
-    }
+    package var argumentText: String { arguments.commandText }
 
     package var json: JSONValue {
         ["resource": qualifiedResource, "namespace": namespace.isEmpty ? nil : namespace, "name": name]

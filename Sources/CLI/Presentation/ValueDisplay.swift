@@ -5,7 +5,7 @@ import OperatorText
 /// A stored value in a form for reading. Every text is safe for a terminal, whatever the bytes are.
 package struct ValueDisplay {
     package enum Format: String, Sendable {
-        case text, json, kubernetes, encrypted, binary
+        case text, json, kubernetes, encrypted, hidden, binary
     }
 
     private enum Content {
@@ -13,6 +13,8 @@ package struct ValueDisplay {
         case json(JSONValue)
         case kubernetes(ObjectMetadata)
         case encrypted(provider: String)
+        /// A Secret that cannot be decoded, so that its data cannot be told from the rest.
+        case hidden
     }
 
     /// Larger JSON is shown as text, because the parsed form is many times larger.
@@ -26,18 +28,21 @@ package struct ValueDisplay {
     private let options: KubernetesObject.Options
 
     /// The revision and the options apply to Kubernetes objects.
-    package init(_ bytes: [UInt8], modRevision: Int64? = nil, options: KubernetesObject.Options = .init()) {
+    package init(
+        _ bytes: [UInt8], of key: [UInt8], modRevision: Int64? = nil, options: KubernetesObject.Options = .init()
+    ) {
         self.bytes = bytes
-        content = Self.classify(bytes)
+        content = Self.classify(bytes, of: options.showsSecrets ? [] : key)
         self.modRevision = modRevision
         self.options = options
     }
 
-    private static func classify(_ bytes: [UInt8]) -> Content {
+    private static func classify(_ bytes: [UInt8], of key: [UInt8]) -> Content {
         if let metadata = ObjectMetadata(bytes) { return .kubernetes(metadata) }
         if case .encrypted(let provider) = StoredValue(bytes) {
             return .encrypted(provider: SafeText.escaped(provider))
         }
+        if StoredValue.mayBeSecret(bytes, at: key) { return .hidden }
         guard SafeText.isText(bytes[...]) else { return .binary }
         guard bytes.count <= maxJSONBytes, let first = bytes.first(where: { $0 > 0x20 }), "{[".utf8.contains(first)
         else {
@@ -54,6 +59,7 @@ package struct ValueDisplay {
         case .json: .json
         case .kubernetes: .kubernetes
         case .encrypted: .encrypted
+        case .hidden: .hidden
         }
     }
 
@@ -70,7 +76,7 @@ package struct ValueDisplay {
         case .text: return GoFormat.quoted(bytes)
         case .json: return SafeText.escaped(bytes)
         case .binary: return bytes.count * 2 <= Self.maxInlineBytes ? "X'\(Hex.encoded(bytes, uppercase: true))'" : nil
-        case .kubernetes, .encrypted: return nil
+        case .kubernetes, .encrypted, .hidden: return nil
         }
     }
 
@@ -81,6 +87,7 @@ package struct ValueDisplay {
         switch content {
         case .encrypted(let provider): return "encrypted by Kubernetes with \(provider) (\(size))"
         case .kubernetes(let metadata): return "\(metadata.summary) (\(size))"
+        case .hidden: return "a Secret that cannot be decoded (\(size))"
         case .binary: return "binary (\(size))"
         case .text, .json: return "\(SafeText.escaped(bytes.prefix(Self.maxInlineBytes)))… (\(size))"
         }
@@ -93,7 +100,7 @@ package struct ValueDisplay {
         case .text: output.add(text: bytes[...])
         case .binary: output.add(binary: bytes[...])
         case .json(let json): json.write(to: &output)
-        case .encrypted: output.add(summary)
+        case .encrypted, .hidden: output.add(summary)
         case .kubernetes(let metadata):
             if let decoded {
                 YAMLWriter.write(decoded.tree, to: &output)
@@ -105,6 +112,13 @@ package struct ValueDisplay {
                 output.add(binary: bytes[...])
             }
         }
+        return output.lines
+    }
+
+    /// The hexadecimal dump of the first bytes.
+    func dump(upTo end: Int) -> [String] {
+        var output: DisplayLines = DisplayLines()
+        output.add(binary: bytes.prefix(end))
         return output.lines
     }
 

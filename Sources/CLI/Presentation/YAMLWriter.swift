@@ -51,19 +51,18 @@ enum YAMLWriter {
         guard case .string(let bytes) = value else { return value.line }
         let text = String(decoding: bytes, as: UTF8.self)
         if isPlain(text) { return text }
-        var quoted = "\""
-        for scalar in text.unicodeScalars {
+        let escaped: String = Escaping.text(bytes[...]) { scalar in
             switch scalar {
-            case "\"", "\\": quoted += "\\" + String(scalar)
-            case "\n": quoted += "\\n"
-            case "\t": quoted += "\\t"
-            case _ where !needsEscape(scalar): quoted.unicodeScalars.append(scalar)
+            case "\"", "\\": "\\" + String(scalar)
+            case "\n": "\\n"
+            case "\t": "\\t"
+            case _ where !needsEscape(scalar): nil
             // Unlike JSON, YAML has no surrogate pairs.
-            case _ where scalar.value > 0xffff: quoted += "\\U" + GoFormat.hex(UInt64(scalar.value), width: 8)
-            default: quoted += "\\u" + GoFormat.hex(UInt64(scalar.value), width: 4)
+            case _ where scalar.value > 0xffff: "\\U" + GoFormat.hex(UInt64(scalar.value), width: 8)
+            default: "\\u" + GoFormat.hex(UInt64(scalar.value), width: 4)
             }
         }
-        return quoted + "\""
+        return "\"" + escaped + "\""
     }
 
     private static func isPlain(_ text: String) -> Bool {

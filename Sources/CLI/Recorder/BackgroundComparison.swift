@@ -1,15 +1,11 @@
 import Glibc
+import NIOConcurrencyHelpers
 import Raft
-import Synchronization
 
 /// A `ListingComparison` whose pages arrive while the recorder watches. Confined to one thread.
 ///
 /// It compares at the last recorded revision. If that is unconfirmed, it then compares at the confirmed one too.
 final class BackgroundComparison {
-    private final class Response: Sendable {
-        let page = Mutex<Result<EtcdSource.Page?, any Error>?>(nil)
-    }
-
     private let source: EtcdSource
     private unowned let store: RecordingStore
     /// The last entry that is not known to come from this cluster.
@@ -17,7 +13,7 @@ final class BackgroundComparison {
     private var hasMatched = false
     private var isComplete = false
     private let isStopping: () -> Bool
-    private let response = Response()
+    private let response = NIOLockedValueBox<Result<EtcdSource.Page?, any Error>?>(nil)
     private var comparison: ListingComparison
     private var task: Task<Void, Never>?
 
@@ -40,7 +36,7 @@ final class BackgroundComparison {
     }
 
     private func comparePage() throws -> Bool {
-        guard let result = response.page.withLock({ $0.take() }) else { return false }
+        guard let result = response.withLockedValue({ $0.take() }) else { return false }
         guard let page = try result.get() else {
             if hasMatched { return true }
             try store.writeLog()
@@ -79,7 +75,7 @@ final class BackgroundComparison {
         task = Task.detached { [source, response] in
             let result: Result<EtcdSource.Page?, any Error>
             do { result = .success(try await source.readPage(at: cursor)) } catch { result = .failure(error) }
-            response.page.withLock { $0 = result }
+            response.withLockedValue { $0 = result }
         }
     }
 }

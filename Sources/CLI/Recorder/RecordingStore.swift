@@ -2,6 +2,7 @@ import Codec
 import History
 import HistoryStore
 import MVCC
+import NIOConcurrencyHelpers
 import Raft
 import RaftLog
 import Recovery
@@ -10,7 +11,6 @@ import ReplicaRuntime
 import StateStore
 import StateTransfer
 import StorageFiles
-import Synchronization
 
 /// The open databases and the archiver of a recording. Confined to one thread. After a `StorageError` it must be
 /// closed.
@@ -19,10 +19,6 @@ import Synchronization
 /// the disk. During a comparison, entries are logged without being committed or flushed, so that they can still be
 /// discarded.
 final class RecordingStore {
-    private final class Corruption: Sendable {
-        let error = Mutex<StorageError?>(nil)
-    }
-
     private static let commitNanoseconds = HistorySettings.second / 5
     private static let checkpointNanoseconds = 60 * HistorySettings.second
     /// Under load, checkpoints come sooner, so that the log stays short.
@@ -53,7 +49,7 @@ final class RecordingStore {
     private let reader: StateReader
     private let machine: StateMachine
     private let archiver: ArchiveWorker
-    private let corruption = Corruption()
+    private let corruption = NIOLockedValueBox<StorageError?>(nil)
     /// Applied, but not logged yet.
     private var pending: [LogEntry] = []
     private var pendingRevision: Int64?
@@ -62,6 +58,7 @@ final class RecordingStore {
     private let signal: FlushSignal
     /// In nanoseconds.
     private let flushDelay: Int64
+    private let isArchiving: Bool
     private var committedAt = WallClock.monotonic
     /// Until these times, a few changes wait for more.
     private var nextLogWrite = MonotonicTime.min
@@ -82,6 +79,7 @@ final class RecordingStore {
         self.directory = directory
         signal = FlushSignal(directory)
         flushDelay = history.flushDelay
+        isArchiving = history.isArchiving
         for path in [directory.log, directory.stateDatabase] { try FileOperations.requireFile(path, followLinks: true) }
         try FileOperations.removeTree(directory.transfer)
         try FileOperations.makeDirectories(directory.transfer)
@@ -109,7 +107,7 @@ final class RecordingStore {
         loggedRevision = machine.revisions.current
         hasUnconfirmedTail = machine.hasChanges
         clock = RecorderClock(after: machine.state.time)
-        archiver.onCorruption { [corruption] error in corruption.error.withLock { $0 = error } }
+        archiver.onCorruption { [corruption] error in corruption.withLockedValue { $0 = error } }
         archiver.archive(upTo: confirmed.value)
         archiver.start()
     }
@@ -271,7 +269,13 @@ final class RecordingStore {
     /// write of the log in between, unless a command asks for more.
     func commitIfDue() throws -> Bool {
         let now = WallClock.monotonic
-        if isConfirmed { try readClock() }
+        if isConfirmed {
+            let time = try readClock()
+            // As on a leader, so that the archive shows that it is still fed.
+            if isArchiving, time - machine.state.time >= HistorySettings.idleEntryInterval {
+                _ = try apply(EntryPayload(kind: .empty, time: time))
+            }
+        }
         let isRequested = signal.isRequested
         isWatching = true
         // A command waits for the signal to end even if nothing is pending, because a paused process does not know what
@@ -313,7 +317,7 @@ final class RecordingStore {
     func commit() throws {
         if comparison != nil { try confirm() }
         guard isConfirmed else { return try writeLog() }
-        if let error = corruption.error.withLock({ $0 }) { throw error }
+        if let error = corruption.withLockedValue({ $0 }) { throw error }
         try Self.requireSpace(at: directory.member)
         try writeLog()
         let isBusy = isFlushWorthwhile

@@ -1,11 +1,11 @@
 import CCrashReport
 import Ctl
 import Glibc
-import InspectCtl
 import OperatorText
 import ProcessSupport
 import Server
 import Utl
+import WriteCtl
 
 /// The only executable. The name that it is started with selects the server, the client or the recovery tool.
 @main
@@ -26,7 +26,7 @@ enum Main {
         case .client:
             exit(
                 await runControlClient(
-                    arguments: arguments, environment: environment, extraCommands: InspectCommands.commands))
+                    arguments: arguments, environment: environment, extraCommands: OwnCommands.all))
         case .recoveryTool where !Etcdutl.hasCommand(in: Array(arguments.dropFirst())):
             exit(await runRecoveryTool(arguments: Array(arguments.dropFirst())))
         case .recoveryTool, .etcdutl:

@@ -16,15 +16,18 @@ package struct HealthReport: Equatable, Sendable {
     package var stateMilliseconds: UInt32 = 0
     /// The time for which the sender has known of a committed entry that it has not applied.
     package var lagMilliseconds: UInt32 = 0
-    /// The size of the largest store that the sender's disk allows, in bytes; 0 if it is unknown. It travels in the
-    /// place of the message's term.
+    /// The size of the largest store that the sender's disk allows, in bytes; 0 if it is unknown. Its `capMark` tells
+    /// that the sender has a cap. It travels in the place of the message's term, where a member of 1.4 demands it. A sender
+    /// may instead append it as a varint, which the fourth flag announces. The fifth then tells of the cap.
     package var capacityBytes: UInt64 = 0
+    /// These bits change the quota by less than a page.
+    package static let capMark: UInt64 = 0xfff
 
     package init() {}
 
     init?(from reader: inout ByteReader, capacityBytes: UInt64) {
         func readDuration() -> UInt32? { reader.readVarint().flatMap { UInt32(exactly: $0) } }
-        guard let flags = reader.readByte(), flags < 8, let index = reader.readVarint(), let log = readDuration(),
+        guard let flags = reader.readByte(), flags < 32, let index = reader.readVarint(), let log = readDuration(),
             let state = readDuration(), let lag = readDuration()
         else { return nil }
         isServing = flags & 1 != 0
@@ -35,6 +38,9 @@ package struct HealthReport: Equatable, Sendable {
         stateMilliseconds = state
         lagMilliseconds = lag
         self.capacityBytes = capacityBytes
+        guard flags & 8 != 0 else { return }
+        guard let appended = reader.readVarint() else { return nil }
+        self.capacityBytes = flags & 16 == 0 ? appended & ~Self.capMark : appended | Self.capMark
     }
 
     /// Writes a byte with the three flags, then the numbers as varints.

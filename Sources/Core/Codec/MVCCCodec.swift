@@ -185,7 +185,8 @@ private struct PrimaryKeyValue {
         case .delete(let request): key = key ?? request.range.start
         case .range(let request): key = key ?? request.range.start
         case .txn(let txn):
-            for operation in txn.success + txn.failure { scan(in: operation) }
+            for operation in txn.success { scan(in: operation) }
+            for operation in txn.failure { scan(in: operation) }
             key = key ?? txn.compares.first?.range.start
         }
     }

@@ -1,5 +1,5 @@
 /// A point in the history: the WHEN of the command line.
-package enum Moment: Equatable, Sendable {
+package enum Moment: Hashable, Sendable {
     /// The state after this log entry.
     case index(UInt64)
     /// The state after the entry that made this v3 revision or v2 index.

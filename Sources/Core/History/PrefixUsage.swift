@@ -48,7 +48,7 @@ package struct PrefixUsage: Sendable {
     /// Longer group names are cut, so that huge keys cannot exhaust memory.
     private static let maxNameBytes = 1024
 
-    private let depth: Int
+    package let depth: Int
     private let maxGroups: Int
     private var usage: UsageReport
 

@@ -27,6 +27,9 @@ extension KeyValue {
             version: state.version, lease: state.lease)
     }
 
+    /// Not generic, because another module would run it unspecialised.
+    package func visitBorrowed(_ body: (BorrowedKeyValue) -> Void) { withBorrowed(body) }
+
     package func withBorrowed<Value, Failure>(_ body: (BorrowedKeyValue) throws(Failure) -> Value) throws(Failure)
         -> Value
     {

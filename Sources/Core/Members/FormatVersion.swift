@@ -1,12 +1,12 @@
-/// The number that decides which schemas, log entries and peer messages a cluster uses. Only the operator raises it, so
-/// that a new program can be rolled back until then. See docs/architecture/upgrades.md.
+/// The number that decides which schemas, log entries and peer messages a cluster uses. It rises only when that
+/// prevents no rollback, or the operator says so. See docs/architecture/upgrades.md.
 package enum FormatVersion {
     /// The format of a new cluster, whose members may run different releases.
     package static let initial = 1
     /// This program supports every format up to this one.
     package static let latest = 2
     /// The format that has the column `literals`, the times of permissions, and alarms that tell who has raised them. A
-    /// cluster with the marker `new-cluster` changes to it by itself; a later format needs a marker of its own.
+    /// cluster changes to it by itself; see `UpgradeStatus.finalizesItself`.
     package static let second: Int = 2
 
     /// The end of every message about a format above `latest`.
@@ -24,7 +24,7 @@ package struct MemberProgram: Equatable, Sendable {
     package var latestFormat: Int
 
     /// The oldest release that may run beside this one, which is the previous one. See docs/stability.md.
-    package static let oldestPeer: (major: Int, minor: Int) = (1, 3)
+    package static let oldestPeer: (major: Int, minor: Int) = (1, 4)
 
     package init(release: String = "", etcdVersion: String, latestFormat: Int = FormatVersion.latest) {
         self.release = release
@@ -32,13 +32,16 @@ package struct MemberProgram: Equatable, Sendable {
         self.latestFormat = latestFormat
     }
 
-    /// Whether `release` is before `oldestPeer`. Only its first two numbers count, so a release candidate is as good as
-    /// its release. Every old release names itself with them, so a name without them is not too old.
-    package var isTooOldAsPeer: Bool {
+    /// Whether `release` is before `oldestPeer`. Every old release names itself with numbers, so a name without them is not
+    /// too old.
+    package var isTooOldAsPeer: Bool { isRelease(atLeast: Self.oldestPeer) == false }
+
+    /// Only the first two numbers count, so a release candidate is as good as its release. Nil for a name without them.
+    package func isRelease(atLeast other: (major: Int, minor: Int)) -> Bool? {
         let parts: [Substring] = release.split(separator: ".")
         guard parts.count >= 2, let major = Int(parts[0]), let minor = Int(parts[1].prefix(while: \.isNumber)) else {
-            return false
+            return nil
         }
-        return (major, minor) < Self.oldestPeer
+        return (major, minor) >= other
     }
 }

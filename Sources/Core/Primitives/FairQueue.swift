@@ -5,30 +5,39 @@ import DequeModule
 /// However much one caller appends, the oldest element of another waits for at most one of its elements. The queue has
 /// no limit: an element stands for a request whose memory is counted elsewhere, and is removed when that request is
 /// cancelled. All operations but `removeAll` take amortised constant time.
+///
+/// Inlinable, because an unspecialised operation takes tens of thousands of instructions.
+@usableFromInline
 package struct FairQueue<Caller: Hashable, Element> {
     /// Identifies an element of one queue, for `remove`.
+    @usableFromInline
     package struct Ticket: Hashable, Sendable {
-        fileprivate let number: UInt64
+        @usableFromInline let number: UInt64
+
+        @inlinable init(number: UInt64) { self.number = number }
+
+        @inlinable package static func == (left: Ticket, right: Ticket) -> Bool { left.number == right.number }
+        @inlinable package func hash(into hasher: inout Hasher) { hasher.combine(number) }
     }
 
-    private var elements: [Ticket: Element] = [:]
+    @usableFromInline var elements: [Ticket: Element] = [:]
     /// The callers that have tickets, in the order of their turns.
-    private var turns = Deque<Caller>()
+    @usableFromInline var turns = Deque<Caller>()
     /// Also holds stale tickets, whose elements were removed, but never as the next to be served.
-    private var tickets: [Caller: Deque<Ticket>] = [:]
-    private var staleCount = 0
-    private var lastNumber: UInt64 = 0
+    @usableFromInline var tickets: [Caller: Deque<Ticket>] = [:]
+    @usableFromInline var staleCount = 0
+    @usableFromInline var lastNumber: UInt64 = 0
 
-    package init() {}
+    @inlinable package init() {}
 
-    package var count: Int { elements.count }
-    package var isEmpty: Bool { elements.isEmpty }
+    @inlinable package var count: Int { elements.count }
+    @inlinable package var isEmpty: Bool { elements.isEmpty }
 
     /// The element that `popFirst` would return. `append` does not replace it.
-    package var first: Element? { firstTicket.flatMap { elements[$0] } }
+    @inlinable package var first: Element? { firstTicket.flatMap { elements[$0] } }
 
     @discardableResult
-    package mutating func append(_ element: Element, from caller: Caller) -> Ticket {
+    @inlinable package mutating func append(_ element: Element, from caller: Caller) -> Ticket {
         lastNumber += 1
         let ticket = Ticket(number: lastNumber)
         elements[ticket] = element
@@ -38,7 +47,7 @@ package struct FairQueue<Caller: Hashable, Element> {
     }
 
     /// Removes the oldest element of the caller whose turn it is, and ends that turn.
-    package mutating func popFirst() -> Element? {
+    @inlinable package mutating func popFirst() -> Element? {
         guard let ticket = firstTicket else { return nil }
         if dropFirstTicket() { turns.append(turns.removeFirst()) }
         defer { dropStaleTickets() }
@@ -47,7 +56,7 @@ package struct FairQueue<Caller: Hashable, Element> {
 
     /// Returns nil if the element has already left the queue.
     @discardableResult
-    package mutating func remove(_ ticket: Ticket) -> Element? {
+    @inlinable package mutating func remove(_ ticket: Ticket) -> Element? {
         guard let element = elements.removeValue(forKey: ticket) else { return nil }
         staleCount += 1
         dropStaleTickets()
@@ -56,21 +65,21 @@ package struct FairQueue<Caller: Hashable, Element> {
 
     /// Returns the removed elements, caller by caller.
     @discardableResult
-    package mutating func removeAll(where isRemoved: (Element) -> Bool = { _ in true }) -> [Element] {
+    @inlinable package mutating func removeAll(where isRemoved: (Element) -> Bool = { _ in true }) -> [Element] {
         turns.flatMap { tickets[$0] ?? [] }.filter { elements[$0].map(isRemoved) ?? false }.compactMap { remove($0) }
     }
 
-    private var firstTicket: Ticket? { turns.first.flatMap { tickets[$0]?.first } }
+    @inlinable var firstTicket: Ticket? { turns.first.flatMap { tickets[$0]?.first } }
 
     /// Returns whether its caller has more tickets.
-    private mutating func dropFirstTicket() -> Bool {
+    @inlinable mutating func dropFirstTicket() -> Bool {
         tickets[turns[0]]?.removeFirst()
         if firstTicket != nil { return true }
         tickets[turns.removeFirst()] = nil
         return false
     }
 
-    private mutating func dropStaleTickets() {
+    @inlinable mutating func dropStaleTickets() {
         while let ticket = firstTicket, elements[ticket] == nil {
             _ = dropFirstTicket()
             staleCount -= 1

@@ -25,6 +25,10 @@ package struct ReplicaMachine: Sendable {
     package private(set) var wakeUp: UInt64?
     /// This member is the only voter.
     package private(set) var isSingleVoter = false
+    /// The latest configuration in the log.
+    package private(set) var configuration: Configuration
+    /// Whether `comparison` may know of a quarantined member.
+    package private(set) var hasQuarantine: Bool = false
     /// Whether `applied` events must include request numbers.
     package private(set) var wantsAppliedRequests = false
 
@@ -62,6 +66,7 @@ package struct ReplicaMachine: Sendable {
         unapplied: [LogEntry] = [], isDiverged: Bool = false, settings: ReplicaSettings = ReplicaSettings()
     ) {
         self.core = core
+        configuration = core.configuration
         self.policy = policy
         self.members = members
         self.applied = applied
@@ -131,6 +136,8 @@ package struct ReplicaMachine: Sendable {
 
     private mutating func updateCachedProperties() {
         isSingleVoter = core.isSingleVoter
+        configuration = core.configuration
+        hasQuarantine = comparison.hasQuarantine
         wantsAppliedRequests = forwards.sent.count > 0
         wakeUp = core.wakeUp
         guard core.role != .leader, core.leader != .none, let retryAt = forwards.sent.retryAt(in: core.term) else {

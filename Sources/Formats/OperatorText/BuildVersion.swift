@@ -7,7 +7,7 @@ package enum BuildVersion {
     package static let etcdCompatibility = "3.7.1"
 
     /// The release of this program, as a semantic version.
-    package static let etclite = "1.4.0"
+    package static let etclite = "1.5.0"
 
     /// The commit, followed by `-dirty` if files were changed; `none` unless a script in `tools/` made the build.
     package static let commit = String(cString: etclite_commit())

@@ -34,33 +34,35 @@ struct Completion {
     private var function: String { "_" + manual.name }
     private var names: [String] { [manual.name] + manual.aliases }
 
-    /// The options that take a value, as single-dash patterns, with the kind of value.
-    private func values(at scope: CommandScope) -> [(patterns: [String], kind: String)] {
-        scope.options.compactMap { option in
-            let kind: String
-            switch option.value {
-            case .none: return nil
-            case .any: kind = "any"
-            case .file: kind = "file"
-            case .directory: kind = "directory"
-            case .words(let words): kind = "words:" + words.joined(separator: " ")
+    /// The `case` branches of the scan, quoted for all three shells: an option with a value sets `want` to the kind of
+    /// value, and a command extends `place`. The patterns of options have a single dash.
+    private var branches: [(patterns: [String], variable: String, value: String)] {
+        var branches: [(patterns: [String], variable: String, value: String)] = []
+        for scope in scopes {
+            func pattern(_ word: String) -> String { Self.quoted("\(scope.path) \(word)") }
+            for option in scope.options {
+                let kind: String
+                switch option.value {
+                case .none: continue
+                case .any: kind = "any"
+                case .file: kind = "file"
+                case .directory: kind = "directory"
+                case .words(let words): kind = "words:" + words.joined(separator: " ")
+                }
+                let patterns: [String] = option.names.map { pattern($0.hasPrefix("--") ? String($0.dropFirst()) : $0) }
+                branches.append((patterns, "want", Self.quoted(kind)))
             }
-            return (option.names.map { $0.hasPrefix("--") ? String($0.dropFirst()) : $0 }, kind)
+            for command in scope.commands {
+                branches.append(([pattern(command.name)], "place", Self.quoted("\(scope.path)/\(command.name)")))
+            }
         }
+        return branches
     }
 
-    /// The `case` branches of the scan, shared by bash and zsh: an option with a value sets `want`, and a command
-    /// extends `place`.
+    /// The branches for bash and zsh.
     private var walk: String {
-        scopes.flatMap { scope in
-            values(at: scope).map { patterns, kind in
-                "            " + patterns.map { Self.quoted("\(scope.path) \($0)") }.joined(separator: "|")
-                    + ") want=\(Self.quoted(kind)) ;;"
-            }
-                + scope.commands.map {
-                    "            \(Self.quoted("\(scope.path) \($0.name)"))) place=\(Self.quoted("\(scope.path)/\($0.name)")) ;;"
-                }
-        }.joined(separator: "\n")
+        branches.map { "            \($0.patterns.joined(separator: "|"))) \($0.variable)=\($0.value) ;;" }
+            .joined(separator: "\n")
     }
 
     // MARK: bash
@@ -159,16 +161,9 @@ struct Completion {
             "        if test -n \"$want\"", "            set want ''", "            continue", "        end",
             "        set word (string replace -r '^--' '-' -- $word)", "        switch \"$place $word\"",
         ]
-        for scope in scopes {
-            for (patterns, kind) in values(at: scope) {
-                lines.append(
-                    "            case " + patterns.map { Self.quoted("\(scope.path) \($0)") }.joined(separator: " "))
-                lines.append("                set want \(Self.quoted(kind))")
-            }
-            for command in scope.commands {
-                lines.append("            case \(Self.quoted("\(scope.path) \(command.name)"))")
-                lines.append("                set place \(Self.quoted("\(scope.path)/\(command.name)"))")
-            }
+        for branch in branches {
+            lines.append("            case " + branch.patterns.joined(separator: " "))
+            lines.append("                set \(branch.variable) \(branch.value)")
         }
         lines += ["        end", "    end", "    echo -- \"$place\"", "end"]
         for name in names {
@@ -212,9 +207,7 @@ struct Completion {
 
     /// Single-quotes a string for bash, zsh and fish. Only the quote needs escaping (and in fish the backslash, which
     /// none of our texts contains).
-    private static func quoted(_ text: String) -> String {
-        "'" + text.split(separator: "'", omittingEmptySubsequences: false).joined(separator: "'\"'\"'") + "'"
-    }
+    private static func quoted(_ text: String) -> String { "'" + text.replacing("'", with: "'\"'\"'") + "'" }
 
     /// Formats `word:description` for zsh's `_describe`.
     private static func described(_ word: String, _ summary: String) -> String {

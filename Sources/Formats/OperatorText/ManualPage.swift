@@ -1,3 +1,5 @@
+import GoCompat
+
 /// Generates the manual page in man(7) format.
 extension ProgramManual {
     package var page: String {
@@ -29,7 +31,7 @@ extension ProgramManual {
     private static func lines(of command: Command, under path: String) -> [String] {
         let fullName = path.isEmpty ? command.name : path + " " + command.name
         if !command.commands.isEmpty { return command.commands.flatMap { Self.lines(of: $0, under: fullName) } }
-        let operands = command.operands.trimmedBlanks
+        let operands = Blanks.trimmed(command.operands)
         var lines = [
             ".TP", "\\fB\(escaped(fullName))\\fR" + (operands.isEmpty ? "" : " " + escaped(operands)),
             Self.text(command.summary),
@@ -75,8 +77,4 @@ extension ProgramManual {
     private static func escaped(_ text: String) -> String {
         text.replacing("\\", with: "\\e").replacing("-", with: "\\-")
     }
-}
-
-extension String {
-    fileprivate var trimmedBlanks: String { String(drop { $0 == " " }.reversed().drop { $0 == " " }.reversed()) }
 }

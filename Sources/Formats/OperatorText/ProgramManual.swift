@@ -103,10 +103,10 @@ package struct ProgramManual: Sendable {
     package var commands: [Command] { sharedCommands + ownCommands }
 
     /// The `completion` command that every program offers.
-    package static func completionCommand(_ summary: String = "print a shell completion script or the manual page")
-        -> Command
-    {
-        Command("completion", summary, operands: "bash|zsh|fish|man", words: ["bash", "zsh", "fish", "man"])
+    package static func completionCommand() -> Command {
+        Command(
+            "completion", "print a shell completion script or the manual page", operands: "bash|zsh|fish|man",
+            words: ["bash", "zsh", "fish", "man"])
     }
 
     /// The output of `completion`; nil for an unknown argument.

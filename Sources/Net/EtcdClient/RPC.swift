@@ -17,6 +17,13 @@ extension RPC {
     package static var range: RPC<Etcdserverpb_RangeRequest, Etcdserverpb_RangeResponse> {
         .init(path: "KV/Range", isIdempotent: true, needsLeader: { !$0.serializable })
     }
+    package static var rangeStream: RPC<Etcdserverpb_RangeRequest, Etcdserverpb_RangeStreamResponse> {
+        .init(path: "KV/RangeStream", isIdempotent: true, needsLeader: { !$0.serializable })
+    }
+    /// For a transaction that only reads.
+    package static var readTransaction: RPC<Etcdserverpb_TxnRequest, Etcdserverpb_TxnResponse> {
+        .init(path: "KV/Txn", isIdempotent: true)
+    }
     package static var put: RPC<Etcdserverpb_PutRequest, Etcdserverpb_PutResponse> { .init(path: "KV/Put") }
     package static var deleteRange: RPC<Etcdserverpb_DeleteRangeRequest, Etcdserverpb_DeleteRangeResponse> {
         .init(path: "KV/DeleteRange")

@@ -54,6 +54,16 @@ package enum V3CallError: Error, Equatable, CustomStringConvertible {
         }
     }
 
+    /// Whether the server, or a proxy before it, has found the request or its response too large.
+    package var isOversize: Bool {
+        guard case .rejected(_, let message) = self else { return false }
+        return message == "etcdserver: request is too large" || message.contains("larger than max")
+    }
+
+    package var hasTooManyOperations: Bool {
+        if case .rejected(_, "etcdserver: too many operations in txn request") = self { true } else { false }
+    }
+
     var isFromLearner: Bool { if case .rejected(_, Self.learnerMessage) = self { true } else { false } }
 
     /// Whether the request was rejected for its token, so that it may succeed after a new login.

@@ -79,16 +79,6 @@ package struct V3Client: Sendable {
         return client
     }
 
-    /// Returns a client with connections of its own, whose calls fail at a larger response.
-    package func accepting(maxMessageBytes: Int) -> V3Client {
-        var limited: Settings = settings
-        limited.maxMessageBytes = maxMessageBytes
-        var client: V3Client = V3Client(endpoints: endpoints, http: http, settings: limited)
-        client.user = user
-        client.tokens = tokens
-        return client
-    }
-
     /// Returns the endpoints, beginning with one that responds, for the routes beside the v3 API.
     package func endpointsByLiveness() async -> [V3Endpoint] {
         // If none responds, the caller's own requests find the reasons.

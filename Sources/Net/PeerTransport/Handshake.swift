@@ -69,11 +69,9 @@ package struct Handshake: Equatable, Sendable {
         writer.write(PeerText.bytes(program.release))
         writer.writeVarint(UInt64(program.latestFormat))
         writer.write(importID)
-        // Without this byte, a leader of 1.3 would announce no early commits.
-        writer.write(UInt8(1))
     }
 
-    /// Fails for malformed input. Fields that a newer version appends are ignored.
+    /// Fails for malformed input. Further bytes are ignored. Release 1.4 appends one, so no new field may take its place.
     init?(from reader: inout ByteReader) {
         guard let version = reader.readByte(), let purpose = reader.readByte().flatMap({ Purpose(rawValue: $0) }),
             let cluster = reader.readWord(), let from = reader.readWord(), let to = reader.readWord(),

@@ -10,16 +10,15 @@ extension Inspect {
         package let position: HistoryPosition
 
         package init(
-            _ keys: [(key: [UInt8], state: KeyState?)], next: [UInt8]?, at position: HistoryPosition, isFiltered: Bool,
-            permissions: Permissions? = nil
+            _ keys: [(key: [UInt8], state: KeyState?)], next: [UInt8]?, at position: HistoryPosition,
+            permissions: Permissions?
         ) {
             let differences: [KeyDifference] = keys.map { KeyDifference($0.key, in: .v2, from: nil, to: $0.state) }
             nodes = Differences(
-                DifferencePage(differences: differences, next: next), isFiltered: isFiltered, permissions: permissions)
+                DifferencePage(differences: differences, next: next), permissions: permissions)
             self.position = position
         }
 
-        package var isFiltered: Bool { nodes.isFiltered }
         package var permissions: Permissions? { nodes.permissions }
         /// Nil if it is malformed.
         package var page: DifferencePage? { nodes.page(in: .v2) }

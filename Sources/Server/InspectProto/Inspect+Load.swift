@@ -10,8 +10,7 @@ extension Inspect {
             let prefix: Data?
             let keys: Int64
             let bytes: Int64
-            /// A member of 1.3 sends none.
-            let oldBytes: Int64?
+            let oldBytes: Int64
 
             init(_ amount: UsageReport.Amount, of prefix: [UInt8]?) {
                 self.prefix = prefix.map { Data($0) }
@@ -24,20 +23,20 @@ extension Inspect {
         private let groups: [Group]
         /// The cursor of the next part; nil for the last one.
         package let next: Data?
-        package let isFiltered: Bool
+        private let isFiltered: Bool?
         package let permissions: Permissions?
 
-        package init(_ report: UsageReport, next: [UInt8]?, isFiltered: Bool, permissions: Permissions? = nil) {
+        package init(_ report: UsageReport, next: [UInt8]?, permissions: Permissions?) {
             self.permissions = permissions
             groups = report.groups.map { Group($0.amount, of: $0.prefix) } + [Group(report.other, of: nil)]
             self.next = next.map { Data($0) }
-            self.isFiltered = isFiltered
+            isFiltered = permissions != nil
         }
 
         package func add(to usage: inout PrefixUsage) {
             for group in groups {
                 usage.add(
-                    UsageReport.Amount(keys: group.keys, bytes: group.bytes, oldBytes: group.oldBytes ?? 0),
+                    UsageReport.Amount(keys: group.keys, bytes: group.bytes, oldBytes: group.oldBytes),
                     to: group.prefix.map { Array($0) })
             }
         }

@@ -11,6 +11,10 @@ extension Inspect {
         }
 
         private let readable: [Range]
+        /// Whether the query has left out a hidden v2 key in a directory that the caller may read. Nil if the member does not say.
+        package var omitsHidden: Bool? = false
+        /// Whether it has left out the selected v2 directory, which has a TTL, and contains keys that the caller may read.
+        package var omitsExpiry: Bool?
 
         package init(_ ranges: [KeyRange]) {
             readable = ranges.map { Range(key: Data($0.start), rangeEnd: Data($0.rangeEnd)) }

@@ -44,6 +44,8 @@ package enum Inspect {
         package var upTo: UInt64?
         /// The number of changes of the entry that follows `after` which earlier pages have covered.
         package var skip: Int?
+        /// The caller wants only this many of the last changes. The member may leave out the earlier ones.
+        package var last: Int?
         /// The maximum number of items in the response.
         package var limit: Int?
         /// The number of path segments by which keys are grouped.
@@ -53,8 +55,8 @@ package enum Inspect {
         /// The length of a traffic sample.
         package var milliseconds: Int?
         package var format: Int?
-        /// Asks for `PackedChanges`. Must be true in a request for changes.
-        package var acceptsPacked: Bool?
+        /// A member of 1.4 demands it.
+        private var acceptsPacked: Bool? = true
         /// Whether changes that the caller may not see at the start are left out, instead of being an error.
         package var skipsHidden: Bool?
         /// As in `ChangeFilter`. `excluded` has v3 prefixes or v2 directories.
@@ -90,7 +92,10 @@ package enum Inspect {
         /// The client must still apply the filter: one with too many terms is not sent.
         package mutating func setFilter(_ filter: ChangeFilter, in space: KeySpace) {
             let prefixes = filter.excluded.filter { $0.space == space }.map { Data($0.range.start) }
-            guard filter.actions.count + filter.users.count + prefixes.count <= Self.maxFilterTerms else { return }
+            guard filter.actions.count + filter.users.count + prefixes.count <= Self.maxFilterTerms else {
+                last = nil
+                return
+            }
             actions = filter.actions
             users = filter.users.map { Data($0) }
             excluded = prefixes
@@ -126,6 +131,10 @@ package enum Inspect {
         package let bytesNeededForBase: Int
         /// Whether the caller's permissions hide the earlier part of the history.
         package var isConfined: Bool?
+        /// Whether no v3 key was ever written. The revision does not tell, because a restore raises it.
+        package var isV3Unused: Bool?
+        /// For a user of v3, who may not be able to list them.
+        package var hasV2Keys: Bool?
 
         package init(
             _ origin: Origin, isRecording: Bool, current: HistoryPosition, windows: [RetainedWindow],
@@ -216,26 +225,24 @@ package enum Inspect {
 
     /// A page of changes, in the order in which they happened. It may be empty although more follow.
     package struct Changes: Codable, Sendable {
-        /// Always empty. A client of 1.3 rejects a page without it.
-        private var changes: [Change] = []
+        /// Always empty. A client of 1.4 demands it.
+        private var changes: [Change]? = []
         /// `PackedChanges`.
         private var packed: Data
         /// The `after` and `skip` of the next page. `after` equals the request's `upTo` on the last page.
         package var after: UInt64
         package var skip: Int
-        /// Whether the selection includes keys, existing or not, that the caller may not read.
-        package var isFiltered: Bool
-        /// Only with `isFiltered`, and not from a member of 1.3.
+        /// Nil unless the selection includes keys, existing or not, that the caller may not read.
         package var permissions: Permissions?
+        /// The same, for a client of 1.4.
+        private var isFiltered: Bool?
 
-        package init(
-            _ changes: [KeyChange], after: UInt64, skip: Int, isFiltered: Bool, permissions: Permissions? = nil
-        ) {
+        package init(_ changes: [KeyChange], after: UInt64, skip: Int, permissions: Permissions? = nil) {
             self.permissions = permissions
             packed = Data(PackedChanges.encode(changes))
             self.after = after
             self.skip = skip
-            self.isFiltered = isFiltered
+            isFiltered = permissions != nil
         }
 
         /// Nil if they are malformed.
@@ -246,24 +253,24 @@ package enum Inspect {
 
     /// A page of differences, in key order.
     package struct Differences: Codable, Sendable {
-        /// Each key's last change, with the state before its first one. Members and plans of 1.3 have only this form.
+        /// Each key's last change, with the state before its first one. Only the plans that 1.3 has saved have this form.
         private var differences: [Change]?
         /// The same as `PackedChanges`.
         private var packed: Data?
         private var next: Data?
-        package var isFiltered: Bool
+        private var isFiltered: Bool?
         package var permissions: Permissions?
 
-        package init(_ page: DifferencePage, isFiltered: Bool, permissions: Permissions? = nil, isPacked: Bool = true) {
+        package init(_ page: DifferencePage, permissions: Permissions? = nil) {
             self.permissions = permissions
             let changes: [KeyChange] = page.differences.map { difference in
                 var change = difference.last
                 change.before = difference.before
                 return change
             }
-            if isPacked { packed = Data(PackedChanges.encode(changes)) } else { differences = changes.map(Change.init) }
+            packed = Data(PackedChanges.encode(changes))
             next = page.next.map { Data($0) }
-            self.isFiltered = isFiltered
+            isFiltered = permissions != nil
         }
 
         /// Nil if it is malformed.

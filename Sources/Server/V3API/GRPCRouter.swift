@@ -125,7 +125,7 @@ package final class GRPCRouter: GRPCResponder {
         let client = client(of: call)
         let caller = Caller(
             address: client.address, commonName: call.commonName, token: client.token.bytes,
-            requiresLeader: call.hasLeader == "true")
+            requiresLeader: call.requiresLeader)
         caller.apiVersion = call.clientAPIVersion
         caller.account = call.account
         return caller

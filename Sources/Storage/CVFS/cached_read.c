@@ -16,23 +16,14 @@ static _Thread_local int reads_left = -1;
 /* Set during a read that must not wait. */
 static _Thread_local vfs_file *reading;
 
-/* Since Linux 6.12, RWF_NOWAIT starts to fetch a missing page, which blocks if the queue of the device is full. So cachestat(2)
- * is asked first. glibc has no wrapper for it, and its number is the same on all our architectures. */
-static int is_cached(int descriptor, size_t count, off_t offset) {
-    enum { SYSTEM_CALL = 451 };
-    const uint64_t range[2] = {(uint64_t)offset, count}, page_bytes = (uint64_t)getpagesize();
-    uint64_t pages[5];
-    if (syscall(SYSTEM_CALL, descriptor, range, pages, 0) != 0) return 0;
-    return pages[0] == (range[0] + count - 1) / page_bytes - range[0] / page_bytes + 1;
-}
-
 static ssize_t limited_pread(int descriptor, void *buffer, size_t count, off_t offset) {
     if (reading == NULL) return system_pread(descriptor, buffer, count, offset);
     /* An update of the access time can wait for the file system's journal. */
     if (!reading->keeps_access_time) reading->keeps_access_time = fcntl(descriptor, F_SETFL, O_NOATIME) == 0;
     const struct iovec target = {buffer, count};
-    if (reading->keeps_access_time && is_cached(descriptor, count, offset) &&
-        preadv2(descriptor, &target, 1, offset, RWF_NOWAIT) == (ssize_t)count) {
+    /* Since Linux 6.12, this starts to fetch a missing page, so the callers stop trying while their reads miss. cachestat(2)
+     * could tell beforehand, but systemd's filter @system-service kills a process that calls it. */
+    if (reading->keeps_access_time && preadv2(descriptor, &target, 1, offset, RWF_NOWAIT) == (ssize_t)count) {
         return (ssize_t)count;
     }
     /* Also after a short count, which SQLite would take for the end of the file. */

@@ -13,9 +13,8 @@ enum { HEADER_CHECKSUM = 24, FRAME_CHECKSUM = 16, WAL_CHECKSUM_BYTES = 8 };
 /* The frame checksum covers the page number and the commit size, not the salts. */
 enum { SUMMED_HEADER_BYTES = 8 };
 
-/* sqlite.org/fileformat2.html#checksum_algorithm. The lowest bit of the magic number is set for big-endian words. */
-static void add_to_checksum(uint32_t sum[2], const unsigned char *bytes, int count, uint32_t magic) {
-    int swaps = (magic & 1) != (__BYTE_ORDER__ == __ORDER_BIG_ENDIAN__);
+/* sqlite.org/fileformat2.html#checksum_algorithm. Inlined for each byte order, so that the loop does not test it. */
+static inline __attribute__((always_inline)) void add_words(uint32_t sum[2], const unsigned char *bytes, int count, int swaps) {
     uint32_t first = sum[0], second = sum[1];
     for (int position = 0; position < count; position += 8) {
         uint32_t words[2];
@@ -25,6 +24,12 @@ static void add_to_checksum(uint32_t sum[2], const unsigned char *bytes, int cou
     }
     sum[0] = first;
     sum[1] = second;
+}
+
+/* The lowest bit of the magic number is set for big-endian words. */
+static void add_to_checksum(uint32_t sum[2], const unsigned char *bytes, int count, uint32_t magic) {
+    if ((magic & 1) != (__BYTE_ORDER__ == __ORDER_BIG_ENDIAN__)) add_words(sum, bytes, count, 1);
+    else add_words(sum, bytes, count, 0);
 }
 
 /* The position of `offset` within its frame; -1 within the WAL header. */

@@ -141,10 +141,12 @@ package final class BoltFile {
         return try Page(bytes[...], self)
     }
 
-    /// The values of a page's `flags` that belong to the B+ tree.
-    private enum PageType: UInt16 {
+    /// The values of a page's `flags`.
+    enum PageType: UInt16 {
         case branch = 1
         case leaf = 2
+        case meta = 4
+        case freeList = 16
     }
 
     fileprivate struct Page {
@@ -154,7 +156,7 @@ package final class BoltFile {
 
         init(_ bytes: ArraySlice<UInt8>, _ file: BoltFile) throws(StorageError) {
             guard let flags: UInt16 = bytes.littleEndian(at: 8), let count: UInt16 = bytes.littleEndian(at: 10),
-                let type = PageType(rawValue: flags)
+                let type = PageType(rawValue: flags), type == .branch || type == .leaf
             else {
                 throw file.corruption(
                     "page \(bytes.littleEndian(at: 0, as: UInt64.self) ?? 0)", "not a branch or leaf page")

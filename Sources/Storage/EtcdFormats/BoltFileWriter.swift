@@ -7,13 +7,6 @@ struct BoltFileWriter {
     /// Two meta pages and an empty freelist page.
     private static let headerPages = 3
 
-    private enum Kind: UInt16 {
-        case branch = 1
-        case leaf = 2
-        case meta = 4
-        case freeList = 16
-    }
-
     private struct Child {
         var firstKey: [UInt8]
         var page: UInt64
@@ -89,7 +82,7 @@ struct BoltFileWriter {
         leaf = Node()
     }
 
-    private mutating func write(_ node: Node, _ kind: Kind) -> Child {
+    private mutating func write(_ node: Node, _ kind: BoltFile.PageType) -> Child {
         let page = Self.page(nextPage, kind, count: node.count, node.body)
         output += page
         defer { nextPage += UInt64(page.count / Self.pageBytes) }
@@ -97,7 +90,7 @@ struct BoltFileWriter {
     }
 
     /// Encodes a page. A long body continues on overflow pages.
-    private static func page(_ number: UInt64, _ kind: Kind, count: Int, _ body: [UInt8]) -> [UInt8] {
+    private static func page(_ number: UInt64, _ kind: BoltFile.PageType, count: Int, _ body: [UInt8]) -> [UInt8] {
         let pages = (Node.headerBytes + body.count + pageBytes - 1) / pageBytes
         var page =
             number.littleEndianBytes + kind.rawValue.littleEndianBytes + UInt16(count).littleEndianBytes

@@ -5,10 +5,11 @@ import StorageFiles
 /// The SHA-256 trailer of an etcd snapshot. A downloaded snapshot has one; a database copied from a data directory does
 /// not.
 package enum SnapshotDigest {
+    /// Page sizes are multiples of 512, so a file of such a size has no digest.
+    package static func isPresent(in path: String) -> Bool { (FileOperations.size(path) ?? 0) % 512 != 0 }
+
     package static func verify(_ path: String) throws(StorageError) {
         let file = try InputFile(path)
-        // Page sizes are multiples of 512, so this file has no digest.
-        if file.bytes % 512 == 0 { return }
         guard file.bytes % 512 == SHA256.byteCount else {
             throw .corrupted(
                 file: path, location: "the end of the file",

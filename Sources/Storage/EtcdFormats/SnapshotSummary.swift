@@ -8,7 +8,7 @@ package struct SnapshotSummary: Equatable, Sendable {
     /// The revision of the latest change.
     package let revision: Int64
     /// The number of pairs in all buckets, including changes, members and leases.
-    package let pairs: Int
+    private let pairs: Int
     package let bytes: Int
 
     package init(_ path: String) throws(StorageError) {
@@ -32,6 +32,14 @@ package struct SnapshotSummary: Equatable, Sendable {
         bytes = file.bytesInUse
     }
 
-    /// Returns true if the file is in bbolt format.
-    package static func isEtcdSnapshot(_ path: String) -> Bool { BoltFile.isBoltFile(path) }
+    /// The total that the release of etcd which wrote the file prints: the live keys since 3.6, and before that all pairs.
+    package func totalKeys(in path: String) throws(StorageError) -> Int {
+        guard try BoltFile(path).value(of: "storageVersion", in: "meta") != nil else { return pairs }
+        var changes: MVCCDatabase.KeyIterator = try MVCCDatabase(path).keys()
+        var keys: Set<[UInt8]> = []
+        while let change = try changes.next() {
+            if change.version == 0 { keys.remove(change.key) } else { keys.insert(change.key) }
+        }
+        return keys.count
+    }
 }

@@ -8,13 +8,13 @@ package struct BaseSnapshot: Equatable, Sendable {
     package let path: String
     package let timeline: Timeline
     package let mark: StateMark
-    private let source: ArchiveSource?
+    private let source: (any HistoryFileSource)?
 
     /// Opens an untrusted file.
-    package init(_ file: HistoryFile, in directory: String, source: ArchiveSource? = nil) throws(StorageError) {
+    package init(_ file: HistoryFile, in directory: String, source: (any HistoryFileSource)? = nil) throws(StorageError)
+    {
         let path = directory + "/" + file.name
-        let (manifest, state, number) = try (source ?? ArchiveSource()).read(
-            file, in: directory, BackupFile.readMetadata)
+        let (manifest, state, number) = try file.read(in: directory, from: source, BackupFile.readMetadata)
         guard state.applied.index.value == file.start, manifest.member == file.member else {
             throw .corrupted(
                 file: path, location: "its name",
@@ -31,7 +31,7 @@ package struct BaseSnapshot: Equatable, Sendable {
 
     /// Runs `body` with the path of the plain SQLite file, which may be a temporary copy.
     func read<Value>(_ body: (String) throws(StorageError) -> Value) throws(StorageError) -> Value {
-        try (source ?? ArchiveSource()).read(file, in: FileOperations.directoryOf(path), body)
+        try file.read(in: FileOperations.directoryOf(path), from: source, body)
     }
 
     package func verify() throws(StorageError) {

@@ -5,7 +5,7 @@ import SQLite
 import StateStore
 import StorageFiles
 
-/// The segments and base snapshots of `member/history`, or of a part of an `ArchivedTimeline`, as listed at one moment.
+/// The segments and base snapshots of `member/history`, or of a part of an archive, as listed at one moment.
 ///
 /// The directory is never modified, and a server may be writing to it. A file that cannot be read is listed as such,
 /// because others may cover for it. A file of another history is an error, because nothing tells which of the two is
@@ -14,6 +14,11 @@ package final class HistoryDirectory: HistoryExtent {
     package struct UnreadableFile: Sendable {
         package let file: HistoryFile
         package let error: StorageError
+
+        package init(file: HistoryFile, error: StorageError) {
+            self.file = file
+            self.error = error
+        }
 
         package var end: UInt64 { file.end }
     }
@@ -36,21 +41,24 @@ package final class HistoryDirectory: HistoryExtent {
     package let history: RecordedHistory
 
     /// Joins files of an archive, which must all belong to one timeline.
-    convenience init(
-        archived path: String, segments: [SegmentCatalog.Item], bases: [BaseSnapshot], unreadable: [UnreadableFile]
+    ///
+    /// - Parameter named: The timeline after which the path is named, if any.
+    package convenience init(
+        archived path: String, named: Timeline?, segments: [SegmentCatalog.Item], bases: [BaseSnapshot],
+        unreadable: [UnreadableFile]
     )
         throws(StorageError)
     {
         let listing = Listing(path, segments: segments, bases: bases, unreadable: unreadable)
         let found = listing.timelines.map(\.timeline)
-        if let expected = Archive.timeline(of: path) ?? found.first(where: { $0.number != Timeline.unassigned })
+        if let expected = named ?? found.first(where: { $0.number != Timeline.unassigned })
             ?? found.first
         {
             try listing.requireAll(belongTo: "timeline \(expected)") {
                 $0.cluster == expected.cluster && [expected.number, Timeline.unassigned].contains($0.number)
             }
         }
-        try self.init(listing, current: nil)
+        try self.init(listing, named: named, current: nil)
     }
 
     /// Opens a member's own history, which continues across `--force-new-cluster` and so may have several timelines.
@@ -70,7 +78,7 @@ package final class HistoryDirectory: HistoryExtent {
         try self.init(listing, current: current)
     }
 
-    private init(_ listing: Listing, current: HistoryPosition?) throws(StorageError) {
+    private init(_ listing: Listing, named: Timeline? = nil, current: HistoryPosition?) throws(StorageError) {
         var listing = listing
         history = try listing.link(current: current)
         path = listing.path
@@ -78,7 +86,7 @@ package final class HistoryDirectory: HistoryExtent {
         bases = listing.bases
         unreadable = listing.unreadable
         let found = listing.timelines.sorted { $0.index < $1.index }.map(\.timeline)
-        timeline = Archive.timeline(of: listing.path) ?? found.last { $0.number != Timeline.unassigned } ?? found.last
+        timeline = named ?? found.last { $0.number != Timeline.unassigned } ?? found.last
     }
 
     package var windows: [RetainedWindow] { history.windows }

@@ -171,8 +171,6 @@ package struct HistoryReplay {
         case .storedState: if let stored { try StateCopy.make(of: stored.directory, to: path) }
         }
         let store = try StateWriter.building(path, maxV2Events: stored?.state.maxV2Events)
-        // The history does not say how its cluster began.
-        store.mayHaveImportedRows = true
         guard store.state.applied.index.value == start.index else {
             throw .rejected(
                 "the state at index \(start.index) changed while it was copied; stop the server, and try again")

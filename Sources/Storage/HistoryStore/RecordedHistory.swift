@@ -1,3 +1,4 @@
+import Algorithms
 import History
 import MVCC
 import StorageFiles
@@ -226,6 +227,28 @@ package final class RecordedHistory {
             let changes = try segment.changes(numbers)
             while let change = try changes.next() { guard body(change) else { return false } }
             return true
+        }
+    }
+
+    /// Like `visitChanges`, but newest first. `body` also gets the place just before each change.
+    package func visitChangesBackwards(
+        of keys: KeySelection, after start: UInt64, upTo end: UInt64, _ body: (KeyChange, ChangeCursor) -> Bool
+    ) throws(HistoryError) {
+        try windows.require(after: start, upTo: end)
+        var goesOn: Bool = true
+        for part in parts.reversed() where goesOn && part.end > start && part.start < end {
+            try visitSegments(changing: keys.space, after: max(start, part.start), upTo: min(end, part.end)) {
+                (segment, start, end) throws(StorageError) in
+                let numbers = try segment.changeNumbers(of: keys, where: isVisible, after: start, upTo: end)
+                let changes = try segment.changes(numbers.reversed(), limit: PageLimit(items: 64))
+                var position: Int = numbers.count
+                while goesOn, let change = try changes.next() {
+                    position -= 1
+                    let first: Int = numbers.partitioningIndex { $0 >= numbers[position] - Int64(change.ordinal) }
+                    goesOn = body(change, ChangeCursor(after: change.index - 1, skip: position - first))
+                }
+                return true
+            }
         }
     }
 

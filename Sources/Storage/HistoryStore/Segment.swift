@@ -33,18 +33,18 @@ package final class Segment {
     /// - Parameter isChecked: Whether it was opened before. The schema of a closed segment is then not compared again.
     /// - Returns: Nil for an open segment without entries.
     package static func open(
-        _ file: HistoryFile, in directory: String, source: ArchiveSource? = nil, isChecked: Bool = false
+        _ file: HistoryFile, in directory: String, source: (any HistoryFileSource)? = nil, isChecked: Bool = false
     )
         throws(StorageError) -> Segment?
     {
-        let connection = try (source ?? ArchiveSource()).read(file, in: directory) { (path) throws(StorageError) in
+        let connection = try file.read(in: directory, from: source) { (path) throws(StorageError) in
             try FileOperations.requireFile(path, followLinks: true)
             return try Connection(path, as: file.isOpen ? .reader : .immutable, copyOf: directory + "/" + file.name)
         }
         return try Segment(connection, file, isChecked: isChecked && !file.isOpen)
     }
 
-    init?(_ connection: Connection, _ file: HistoryFile, isChecked: Bool = false) throws(StorageError) {
+    package init?(_ connection: Connection, _ file: HistoryFile, isChecked: Bool = false) throws(StorageError) {
         // The checks must see one schema, and the writer of an open segment may add the key index at any time.
         try connection.execute("BEGIN")
         defer { connection.rollBack() }

@@ -10,7 +10,7 @@ package final class SegmentCatalog {
         package let header: SegmentHeader
         /// Keeps a temporary copy in existence.
         private let owner: ScratchDirectory?
-        private let source: ArchiveSource?
+        private let source: (any HistoryFileSource)?
         /// A segment that has no file. Its item must stay on the thread that made it.
         private nonisolated(unsafe) var resident: Segment?
 
@@ -20,7 +20,8 @@ package final class SegmentCatalog {
         }
 
         package init(
-            directory: String, header: SegmentHeader, owner: ScratchDirectory? = nil, source: ArchiveSource? = nil
+            directory: String, header: SegmentHeader, owner: ScratchDirectory? = nil,
+            source: (any HistoryFileSource)? = nil
         ) {
             self.directory = directory
             self.header = header

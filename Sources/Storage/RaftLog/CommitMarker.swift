@@ -33,7 +33,7 @@ package final class CommitMarker {
     package func advance() throws(StorageError) {
         let index = max(min(log.committed, log.tail.position.index), log.compactionPoint.position.index)
         guard index > marked, file.open() else { return }
-        let link = index == log.tail.position.index ? log.tail : try LogContents(log.connection).link(at: index)
+        let link = index == log.tail.position.index ? log.tail : try log.link(at: index)
         do { try file.write(Self.words(link, log.identity)) } catch .diskFull { return } catch { throw error }
         marked = index
     }

@@ -10,9 +10,10 @@ package enum LogCopy {
     ///
     /// - Parameter start: A committed entry up to which the copy is compacted; nil keeps the compaction point of
     ///   `source`.
+    /// - Parameter committed: An entry that is known to be committed, although the hard state may not say so.
     package static func make(
-        of source: LogContents, after start: ChainLink? = nil, upTo last: Index, to path: String, origin: String,
-        progress: ProgressReport?
+        of source: LogContents, after start: ChainLink? = nil, upTo last: Index, committed: Index = 0, to path: String,
+        origin: String, progress: ProgressReport?
     ) throws(StorageError) {
         let start = start ?? source.compactionPoint
         var identity = source.identity
@@ -30,7 +31,7 @@ package enum LogCopy {
                 batch.append(entry)
                 expected = ChainLink(position: entry.position, checksum: checksum)
                 if batch.count == 2000 || entry.index == last {
-                    hardState.commit = max(hardState.commit, min(source.hardState.commit, entry.index))
+                    hardState.commit = max(hardState.commit, min(max(source.hardState.commit, committed), entry.index))
                     try store.write(hardState, batch)
                     try store.checkpointIfDue()
                     progress?("copying the log", entry.index.value - first, last.value - first)

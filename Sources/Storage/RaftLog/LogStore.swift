@@ -676,12 +676,15 @@ extension LogStore {
     private func truncate(from first: Index) throws(StorageError) -> ChainLink {
         try deleteTail.run(with: Int64(bitPattern: first.value))
         Failpoint.hit("log.truncate.deleted")
-        let last = first.previous
-        if last == compactionPoint.position.index { return compactionPoint }
-        try selectLink.bind(1, Int64(bitPattern: last.value))
+        return try link(at: first.previous)
+    }
+
+    func link(at index: Index) throws(StorageError) -> ChainLink {
+        if index == compactionPoint.position.index { return compactionPoint }
+        try selectLink.bind(1, Int64(bitPattern: index.value))
         guard let link = try selectLink.firstLink() else {
             throw .corrupted(
-                file: connection.path, location: "table log, index \(last)", reason: "the entry is missing")
+                file: connection.path, location: "table log, index \(index)", reason: "the entry is missing")
         }
         return link
     }

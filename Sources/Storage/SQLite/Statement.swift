@@ -114,6 +114,11 @@ package final class Statement {
     /// Binds `values` to the parameters in order, and runs the statement. It allocates, so it is not for the rows of
     /// keys.
     package func run(_ values: [SQLValue]) throws(StorageError) {
+        try bind(values)
+        try run()
+    }
+
+    package func bind(_ values: [SQLValue]) throws(StorageError) {
         for (position, value) in zip(Int32(1)..., values) {
             switch value {
             case .null: try bindNull(position)
@@ -122,7 +127,6 @@ package final class Statement {
             case .blob(let bytes): try bind(position, blob: bytes)
             }
         }
-        try run()
     }
 
     /// Runs a query, and returns the first column of its first row; nil if there is no row or the value is NULL.

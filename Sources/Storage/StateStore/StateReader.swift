@@ -185,6 +185,14 @@ package final class StateReader {
         return try selectDue.mapRows { (TreePath(clean: $0.bytes(1)).child($0.bytes(2)), $0.integer(0)) }
     }
 
+    /// The TTL in seconds that a node was last given; nil if the event of that change is gone.
+    package func grantedTTL(of path: TreePath) throws(StorageError) -> Int64? {
+        guard let node = try node(at: path) else { return nil }
+        return try connection.integer(
+            "SELECT round((expiration - time) / 1e9) FROM events WHERE \"index\" = \(node.modified) AND expiration NOT NULL"
+        )
+    }
+
     package func earliestExpiration(from start: Int64 = .min) throws(StorageError) -> Int64? {
         try selectNextDue.bind(1, start)
         return try selectNextDue.firstInteger()
@@ -311,6 +319,11 @@ package final class StateReader {
         var leases: [Int64: Int64] = [:]
         try connection.forEachRow("SELECT id, ttl FROM leases") { leases[$0.integer(0)] = $0.integer(1) }
         return leases
+    }
+
+    /// A digest of the leases, users and roles, which the state hash leaves out.
+    package func leasesAndAccessDigest() throws(StorageError) -> String {
+        "\(try StoredLeases(connection).checksum)/\(StateChecksum([], try access()).cachedPart)"
     }
 
     private func withStateRow<Value>(_ body: (StateMetadata, Statement) throws(StorageError) -> Value)

@@ -32,8 +32,10 @@ package final class StateWriter {
     package internal(set) var budget = SpaceBudget.unlimited
     /// Stored by each flush. Nil leaves the stored one to become outdated.
     package var quotaRecord: QuotaRecord?
-    /// Whether the rows of format 1 may be from an import, so that the change of format must read them all.
-    package var mayHaveImportedRows: Bool = false
+    /// Nil unless one is unfinished.
+    var backfill: LiteralBackfill?
+    /// The directory for `MarkerFile.backfilled`. If it is nil, the change of format does the whole backfill.
+    var backfillDirectory: DataDirectory?
     /// Is told when a checkpoint begins and ends, so that idle readers can get out of its way.
     package var onCheckpoint: (_ isRunning: Bool) -> Void = { _ in }
     /// The frame at which a reader blocked the last checkpoint.
@@ -210,9 +212,7 @@ package final class StateWriter {
             try Migrator.apply(migration, to: connection)
             Failpoint.hit("tree.migrated")
         }
-        if mayHaveImportedRows, state.format < FormatVersion.second, format >= FormatVersion.second {
-            try ImportedLiterals.classify(in: connection)
-        }
+        if state.format < FormatVersion.second, format >= FormatVersion.second { try beginBackfill() }
         if format > inserters.format { inserters = try StateInserters(connection, format: format) }
     }
 
@@ -670,7 +670,7 @@ extension StateWriter {
 
     /// Stops writes early while a reader blocks the checkpoint. If the disk filled up, the growing WAL could never be
     /// checkpointed, and no space could ever be reclaimed.
-    private func requireSpaceForBlockedCheckpoint() throws(StorageError) {
+    func requireSpaceForBlockedCheckpoint() throws(StorageError) {
         guard blockedWALBytes > 0, let free = FileOperations.freeBytes(connection.path) else { return }
         // The log's next checkpoint may need as much space as its WAL.
         let directory = DataDirectory(path: FileOperations.directoryOf(FileOperations.directoryOf(connection.path)))

@@ -80,13 +80,11 @@ package struct OpenedStores: @unchecked Sendable {
             hardState: log.hardState, terms: try log.termRuns(),
             changes: try log.configurationChanges(applied: applied),
             unapplied: try log.membershipEntries(after: applied), bytes: try log.bytesUsed())
-        var stored: StoredReplica = StoredReplica(
+        return StoredReplica(
             member: log.identity.member, cluster: log.identity.cluster, log: contents,
             state: AppliedState(stateMachine),
             durable: stateWriter.durable.index,
             isDiverged: isDiverged)
-        stored.isNewCluster = MarkerFile.newCluster.exists(in: directory)
-        return stored
     }
 
     private static func requireNoV2Keys(in reader: StateReader) throws(StorageError) {

@@ -176,7 +176,7 @@ package struct SimulationSettings: Sendable {
 /// How the cluster, which starts in format 1, gets format 2.
 package enum FormatChange: Sendable {
     case never
-    /// By itself, as a new cluster.
+    /// By itself. In the other cases, the members call themselves release 1.4.
     case atStart
     /// The operator finalizes it at some point among the faults.
     case byOperator

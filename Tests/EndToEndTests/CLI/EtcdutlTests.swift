@@ -85,7 +85,10 @@ struct EtcdutlTests {
         etcd.send(SIGTERM)
         try #require(etcd.wait(seconds: 60) != nil)
         let file = testDir("etcd/member/snap/db")
-        #expect(try utl("hashkv", file).text == live.dropFirst(url.count + 2).dropLast() + ", 6, 3\n")
+        let hash = try utl("hashkv", file).text
+        #expect(
+            hash.hasSuffix("\n" + live.dropFirst(url.count + 2).dropLast() + ", 6, 3\n") && hash.contains("not checked")
+        )
         let rejected = try utl("snapshot", "restore", file, "--data-dir", testDir("new"))
         #expect(rejected.text.contains("snapshot missing hash") && !Files.exists(testDir("new")), "\(rejected.text)")
         #expect(try utl("snapshot", "restore", file, "--data-dir", testDir("new"), "--skip-hash-check").succeeded)

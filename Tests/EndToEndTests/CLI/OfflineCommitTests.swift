@@ -98,14 +98,14 @@ struct OfflineCommitTests {
         let rejected = try Program.etcliteutl("restore", leader.directory, "--data-dir", testDir("one"))
         #expect(rejected.termination == .exit(1) && rejected.text.contains("cluster of 2 members"), "\(rejected.text)")
         let one = try Program.etcliteutl("restore", leader.directory, "--data-dir", testDir("one"), "--single-member")
-        #expect(one.succeeded, "\(one.text)")
+        #expect(one.termination == .exit(1) && one.text.contains("bumped to"), "\(one.text)")
         let words = [
             "snapshot", "restore", leader.directory, "--data-dir", testDir("of-two"), "--name", "a",
             "--initial-cluster", all,
             "--initial-advertise-peer-urls", members[0].peerURL,
         ]
         let ofTwo = try Run(Program.client, words, environment: ["ETCDCTL_API": "3"])
-        #expect(ofTwo.succeeded, "\(ofTwo.text)")
+        #expect(ofTwo.termination == .exit(1) && ofTwo.text.contains("may lack acknowledged writes"), "\(ofTwo.text)")
         for name in ["one", "of-two"] {
             #expect(try Program.etcliteutl("get", testDir(name), "/k").text == "committed\n")
         }

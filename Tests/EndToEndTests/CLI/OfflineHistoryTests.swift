@@ -101,7 +101,8 @@ struct OfflineHistoryTests {
         #expect(
             try failure("get", backup, "/old/child", "--at", "@\(beforeRemoval)").contains(
                 "beyond the retained history"))
-        #expect(try output("get", data, "/old/child", "--at", "@\(beforeRemoval)") == "gone\n")
+        let past = try output("get", data, "/old/child", "--at", "@\(beforeRemoval)")
+        #expect(past.contains("in the v2 store") && past.hasSuffix("\ngone\n"), "\(past)")
     }
 
     @Test func archiveWithTwoTimelinesIsReadByTimeline() throws {

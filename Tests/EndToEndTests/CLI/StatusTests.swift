@@ -103,21 +103,31 @@ struct StatusTests {
         try expect("Healthy: 2 of 2", at: cluster.ports[0], flags: ["--endpoints", endpoints[1]])
     }
 
-    @Test func archiveThatBeginsToFailIsAProblemWithItsLoss() throws {
+    @Test func lossFollowsTheArchiveThatTheMemberCanList() throws {
+        let flags = [
+            "--archive-dir", testDir("archive"), "--archive-command", "echo %p %f", "--archive-interval", "1s",
+        ]
+        let server = try Server(testDir("data"), flags: flags)
+        _ = try V3JSONClient(port: server.port).put("k", "1")
+        try expect(
+            "Healthy: 1 of 1 member; can lose 0\n", "are lost: nothing, if the volume of --archive-dir survives.",
+            at: server.port)
+        try server.stop()
+        try server.restart(environment: ["ETCLITE_FAILPOINT": "archive.before-rename:600000ms"])
+        defer { server.kill() }
+        _ = try V3JSONClient(port: server.port).put("k", "2")
+        try expect("Healthy", "are lost: the writes of the last", at: server.port)
+    }
+
+    @Test func statusNeverVouchesForACommand() throws {
         let command = "test ! -e \(testDir("broken")) && echo %p %f"
         let server = try Server(testDir("data"), flags: ["--archive-command", command, "--archive-interval", "1s"])
         _ = try V3JSONClient(port: server.port).put("k", "1")
-        try expect("Healthy: 1 of 1 member; can lose 0\n", "all disks are lost: nothing.", at: server.port)
+        try expect("Unknown", "add --archive-dir", "all disks are lost: not known", at: server.port)
         try Data().write(to: URL(filePath: testDir("broken")))
         _ = try V3JSONClient(port: server.port).put("k", "2")
         try expect(
-            "Degraded", "--archive-command of default failed", "docs/runbooks/failing-archive.md",
-            "are lost: the writes of the last",
-            at: server.port)
-        Files.remove(testDir("broken"))
-        try server.stop()
-        try server.restart()
-        try expect("Unknown", "add --archive-dir", "all disks are lost: not known", at: server.port)
+            "Degraded", "--archive-command of default failed", "docs/runbooks/failing-archive.md", at: server.port)
     }
 
     @Test func checkDoesNotNeedAHistoryThatIsBusy() throws {

@@ -64,7 +64,8 @@ struct ToolAgreementTests {
 
     @Test mutating func getAndLsFindTheStoreThatHasTheKey() throws {
         try serveBothStores().stop()
-        #expect(try run("etcliteutl get live /two/a; etcliteutl get live /three/a").text == "2\n3\n")
+        #expect(try run("etcliteutl get live /two/a 2>/dev/null; etcliteutl get live /three/a").text == "2\n3\n")
+        #expect(try run("etcliteutl get live /two/a").text.contains("in the v2 store"))
         #expect(try run("etcliteutl ls live /two; etcliteutl ls live /three").text == "/two/a\n/three/a\n")
         #expect(try run("etcliteutl get live /both").text.hasSuffix("also matching v2 keys: add --v2\n3\n"))
         #expect(try run("etcliteutl get live /both --v2").text == "2\n")

@@ -37,7 +37,7 @@ struct ForceNewClusterTests {
         let survivor = try #require(last).0
         let others = cluster.members.filter { $0 !== survivor }
         try Files.copy(survivor.directory, to: testDir("untouched"))
-        let warning = "can lack writes"
+        let warning = "other voters"
         #expect(try Program.etcliteutl("backup", survivor.directory, testDir("of-three.db")).text.contains(warning))
 
         survivor.flags.append("--force-new-cluster")

@@ -114,14 +114,15 @@ struct DumpRoundTripTests {
         // A snapshot is a source like any other.
         try shell("etclitectl snapshot save $ETCD snapshot.db; etcliteutl dump snapshot.db | cmp - v3")
         try shell("etclitectl del $ETCD '' --prefix")
-        try shell.expect("etclitectl diff $ETCD --source snapshot.db --exit-code --brief", exits: 1, saying: "deleted")
-        try shell("etclitectl dump | etclitectl load - $ETCD --yes")
+        try shell.expect(
+            "etclitectl diff $ETCD --v3 --source snapshot.db --exit-code --brief", exits: 1, saying: "deleted")
+        try shell("etclitectl dump --v3 | etclitectl load - $ETCD --yes")
         #expect(try Self.v3Keys(etcd.port) == original)
         try shell("etclitectl dump --v2 | etclitectl load - $ETCD --yes --dest-prefix /back")
         try shell("etclitectl dump $ETCD --v2 /back | tail -n +2 | sed 's,/back,,' | cmp - v2")
 
         try shell.expect(
-            "etclitectl compaction $ETCD 3; etclitectl dump $ETCD --at @2", exits: 1, saying: "is compacted")
+            "etclitectl compaction $ETCD 3; etclitectl dump $ETCD --v3 --at @2", exits: 1, saying: "is compacted")
         for path in ["locks?dir=true&ttl=3600", "locks/a?value=1"] {
             _ = try HTTPClient(port: etcd.port).request("PUT", "/v2/keys/" + path)
         }

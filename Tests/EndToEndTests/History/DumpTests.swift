@@ -33,12 +33,13 @@ struct DumpTests {
     }
 
     @Test func dumpShowsOneRevisionWhileTheKeysChange() throws {
-        // More than a page of either API, and than a pipe holds.
+        // More than a page of either API, and than a pipe holds. In v3, the next page is fetched ahead, so it takes three.
         let value = String(repeating: "x", count: 900_000)
         for number in 1...6 {
             _ = try store.v2.putWithoutEcho("/app/\(number)", value)
             _ = try store.v3.put("/app/\(number)", value)
         }
+        for number in 10..<40 { _ = try store.v3.put("/app/5\(number)", value) }
         try store.put(Dictionary(uniqueKeysWithValues: (10..<50).map { ("/app/6\($0)", "") }))
         let changes = [
             "v2": "etclitectl rm /app/6; etclitectl set /app/7 new",
@@ -85,8 +86,8 @@ struct DumpTests {
             """
             echo 0 >status
             { etclitectl \(query) --user alice:a || echo $? >status; } | { head -c 1; \(change); cat; } >/dev/null
-            exit $(cat status)
-            """, exits: status, saying: status == 0 ? "left out" : "changed while the keys were being read")
+            echo "status $(cat status)"; exit $(cat status)
+            """, exits: status, saying: status == 0 ? "status 0" : "changed while the keys were being read")
     }
 
     @Test(arguments: ["/app/", "/"]) func historyFailsIfItsPermissionEndsHalfway(prefix: String) throws {
@@ -103,7 +104,7 @@ struct DumpTests {
         for number in 1...6 { _ = try store.v2.put("/app/\(number)", String(repeating: "v", count: 1 << 20)) }
         try makeAliceOwnAppInV2()
         let role = "ETCDCTL_API=2 etclitectl -u root:r role"
-        try expect("dump --v2", during: role + " grant app --path '/a*' --read", exits: 0)
+        try expect("dump --v2 /app", during: role + " grant app --path '/a*' --read", exits: 0)
         try expect("dump --v2 /app", during: role + " revoke app --path '/a*' --read", exits: 0)
         try expect("dump --v2", during: role + " revoke app --path '/app/*' --read", exits: 1)
     }
@@ -158,10 +159,9 @@ struct DumpTests {
     @Test func userGetsOnlyTheV2NodesThatItMayRead() throws {
         for key in ["/app/a", "/app/_hidden", "/secret"] { _ = try store.v2.put(key, "1") }
         try makeAliceOwnAppInV2()
-        let text = try shell("etclitectl dump --v2 --user alice:a")
-        #expect(
-            text.contains("/app/a") && text.contains("left out") && !text.contains("_hidden")
-                && !text.contains("/secret"), "\(text)")
+        let partial = try shell.run("etclitectl dump --v2 --user alice:a")
+        #expect(!partial.succeeded && !partial.text.contains(/_hidden|\/secret/), "\(partial.text)")
+        try shell.expect("etclitectl dump --v2 /app --user alice:a", exits: 1, saying: "hidden keys")
         #expect(try shell("etclitectl dump --v2 --user root:r").contains(/_hidden(?s).*\/secret/))
         #expect(try !shell.run("etclitectl dump --v2").text.contains("\"key\""))
 
@@ -170,14 +170,13 @@ struct DumpTests {
         for start in ["--source old.db", "--from $(cat time)"] {
             let diff = "etclitectl diff --v2 \(start) --exit-code --user alice:a"
             try shell.expect(diff + " /new", exits: 2, saying: "may not read /new")
-            try shell.expect(diff + " /app", exits: 0, saying: "No differences")
+            try shell.expect(diff + " /app/a", exits: 0, saying: "No differences")
         }
 
         // What it cannot list has not been deleted, and can be overwritten.
         try shell("ETCDCTL_API=2 etclitectl -u root:r rm /app/a")
-        #expect(
-            try shell("etclitectl diff /app --v2 --source old.db --brief --user alice:a 2>/dev/null")
-                == "deleted  /app/a\n")
+        let listed = try shell.run("etclitectl diff /app --v2 --source old.db --brief --user alice:a 2>/dev/null")
+        #expect(!listed.succeeded && listed.text == "deleted  /app/a\n", "\(listed.text)")
         try shell.expect(
             "etclitectl diff --v2 --source old.db --exit-code --user alice:a", exits: 2, saying: "may not read /secret")
         try shell.write(#"{"key":"/app/_hidden","value":"2"}"#, to: "file")
@@ -236,7 +235,7 @@ struct DumpTests {
         try shell.expect("etcliteutl diff old.db data /c --exit-code", exits: 0, saying: "No differences")
         try shell.expect("etcliteutl diff empty.db old.db /node --exit-code", exits: 1, saying: "added")
         try shell.expect("etclitectl diff /node --source empty.db", exits: 0, saying: "add --v2")
-        try shell.expect("etclitectl diff --from @2 --exit-code", exits: 1, saying: "added")
+        try shell.expect("etclitectl diff --v3 --from @2 --exit-code", exits: 1, saying: "added")
         try shell.expect("etclitectl diff --from @999 --exit-code", exits: 2, saying: "Error")
         try shell.expect("etcliteutl diff old.db data '' --from @1 --exit-code", exits: 2, saying: "one state")
         try shell.expect("etcliteutl diff data old.db --from @1", exits: 2, saying: "second source or a prefix")

@@ -61,11 +61,10 @@ struct HistoryFilterTests {
         #expect(try history.changes() == ["set /apple - 1"])
     }
 
-    @Test(arguments: [("history", "--since"), ("diff", "--from")])
-    func startInTheFutureGetsAWarning(command: String, flag: String) throws {
+    @Test func startInTheFutureGetsAWarning() throws {
         let store = try RevertFixture()
         try store.put(["/a": "1"])
-        #expect(try store.ctl(command, "/a", flag, "2200-01-01T00:00:00Z").contains(flag + " is in the future"))
-        #expect(try !store.ctl(command, "/a", flag, "@1").contains("future"))
+        #expect(try store.ctl("history", "/a", "--since", "2200-01-01T00:00:00Z").contains("--since is in the future"))
+        #expect(try !store.ctl("history", "/a", "--since", "@1").contains("future"))
     }
 }

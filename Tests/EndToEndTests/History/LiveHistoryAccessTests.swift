@@ -64,7 +64,7 @@ struct LiveHistoryAccessTests {
                 "-sS", "-H", "Authorization: \(token)", url + "/etclite/inspect/v3/differences", "-d",
                 #"{"key":"AA==","rangeEnd":"AA==","after":0,"upTo":\#(index),"limit":2}"#,
             ])
-        #expect(page.text.contains("differences") && !page.text.contains("next"), "\(page.text)")
+        #expect(page.text.contains("packed") && !page.text.contains("next"), "\(page.text)")
 
         try member.ctl("--user", "root:r", "user", "revoke-role", "alice", "app")
         #expect(try member.inspect("--user", "alice:a", "history", "/", "--prefix").changes().isEmpty)
@@ -73,8 +73,14 @@ struct LiveHistoryAccessTests {
     @Test(arguments: [1, 2])
     func aV3UserSeesNothingFromBeforeItsPermissionsThatIsCompacted(format: Int) throws {
         var files = try GoldenFiles(of: "1.3")
-        let server = try files.serve(format == 1 ? "imported" : "new", "--bcrypt-cost=4")
-        defer { server.kill() }
+        // A cluster keeps format 1 while a member is absent.
+        let testDir = try TestDirectory()
+        let cluster = try LocalCluster(format == 1 ? ["a", "b", "c"] : ["a"], in: testDir, flags: ["--bcrypt-cost=4"])
+        let server = cluster.members[0]
+        for member in cluster.members.prefix(2) { try member.spawn() }
+        try server.awaitReady()
+        files.environment["ETCDCTL_ENDPOINTS"] = "http://127.0.0.1:\(server.port)"
+        defer { withExtendedLifetime((testDir, cluster)) {} }
         func run(_ user: String, _ command: String) throws -> Run {
             try files.run("etclitectl --user \(user) \(command) 2>&1")
         }
@@ -109,7 +115,7 @@ struct LiveHistoryAccessTests {
         #expect(try run("root:r", "history /app/k").text.contains("old-secret"))
 
         try server.stop()
-        try server.restart()
+        try server.start()
         #expect(try run("alice:a", "history /app/k").text.contains("second") == (format == 2))
         try #require(try run("root:r", "role grant-permission app read /other").succeeded)
         #expect(try !run("alice:a", "history /app/k").text.contains("second"))
@@ -160,7 +166,9 @@ struct LiveHistoryAccessTests {
                 String($0.split(separator: " ")[1])
             }
         }
-        #expect(try keys("-u", "alice:a", "diff", "--from", "0") == ["/app", "/app/k"])
+        let partial = try member.inspect("-u", "alice:a", "diff", "--from", "0", "--v2")
+        #expect(
+            partial.objects.map { $0["key"] as? String } == ["/app", "/app/k"] && partial.fails(saying: "hidden keys"))
         #expect(try keys("-u", "alice:a", "history", "/app/_hidden") == ["/app/_hidden"])
         #expect(try keys("history", "/", "--prefix") == ["/app/k"])
         #expect(

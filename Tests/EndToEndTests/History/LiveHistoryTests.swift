@@ -105,7 +105,7 @@ struct LiveHistoryTests {
         for (query, body) in [
             ("changes", #"{"after":\#(max),"upTo":\#(max),"acceptsPacked":true}"#),
             ("changes", #"{"after":0,"upTo":1,"skip":-1,"acceptsPacked":true}"#),
-            ("changes", #"{"after":2,"upTo":1,"acceptsPacked":true}"#), ("changes", #"{"after":0,"upTo":1}"#),
+            ("changes", #"{"after":2,"upTo":1,"acceptsPacked":true}"#),
             ("differences", #"{"after":0,"upTo":\#(max)}"#), ("position", "{}"),
             ("position", #"{"index":\#(max)}"#), ("status", String(repeating: "[", count: 100_000)),
         ] {

@@ -57,6 +57,7 @@ struct LoadTests {
         let cases = [
             (#"{"key":"/a","value":"again"}"#, "line 3: the key /a is already in line 1"),
             (#"{"key":"/c","value":"cut"#, "line 3: unexpected end"),
+            (#"{"key":"/c","value":[0]}"#, "line 3: value must be a string"),
             (#"{"key":"/c","dir":true}"#, "line 3: it is for the v2 API"),
         ]
         for (line, message) in cases {
@@ -79,6 +80,46 @@ struct LoadTests {
         )
         #expect(try store.values() == ["/all/config/a": "1", "/all/other": "2", "/test/a": "1"])
         try shell.expect("etclitectl load file --prefix /none/", exits: 1, saying: "check --prefix")
+    }
+
+    @Test func emptyDestinationMovesNothing() throws {
+        try write(["/config/a": "1"])
+        try shell("etclitectl load file --yes --prefix /config --dest-prefix ''")
+        #expect(try store.values() == ["/config/a": "1"])
+    }
+
+    @Test func conflictShowsTheChange() throws {
+        let same = String(repeating: "same line\\n", count: 30)
+        try store.put(["/a": same.replacing("\\n", with: "\n") + "old end"])
+        try write(["/a": same + "new end"])
+        try shell.expect("etclitectl load file --dry-run", exits: 0, saying: "new end")
+    }
+
+    @Test func valueThatIsEncryptedForItsKeyIsNotMoved() throws {
+        try write(["/a/secrets/n/db": "k8s:enc:aesgcm:v1:key1:x"])
+        try shell.expect("etclitectl load file --yes --prefix /a/ --dest-prefix /b/", exits: 1, saying: "encrypted")
+        try shell("etclitectl load file --yes")
+        #expect(try Array(store.values().keys) == ["/a/secrets/n/db"])
+    }
+
+    @Test(arguments: ["--v3", "--v2"]) func loadFinishesThroughARestart(api: String) throws {
+        let count = api == "--v3" ? 400 : 100
+        try shell.write((0..<count).map { #"{"key":"/k\#($0)","value":"v"}"# + "\n" }.joined(), to: "file")
+        try store.server.stop()
+        try store.server.restart(environment: ["ETCLITE_FAILPOINT": "log.append.before-commit:100ms"])
+        let load = try Child(
+            Program.client,
+            [
+                "load", store.testDir("file"), api, "--yes", "--endpoints", "127.0.0.1:\(store.server.port)",
+                "--command-timeout=60s",
+            ],
+            output: store.testDir("load.log"))
+        func written() throws -> Int { try shell("etclitectl dump \(api) 2>/dev/null").split(separator: "\n").count }
+        try #require(try eventually(within: 60) { try written() > 0 }, "\(load.text)")
+        store.server.kill()
+        try store.server.restart()
+        #expect(load.wait(seconds: 120) == .exit(0), "\(load.text)")
+        #expect(try written() == count)
     }
 
     @Test func valueThatIsTooLargeFailsTheCommandButNotTheOtherKeys() throws {

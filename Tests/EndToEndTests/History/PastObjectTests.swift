@@ -44,7 +44,8 @@ struct PastObjectTests {
         }
         let backup = ["--source", files("backup")]
         #expect(try kube(store, "get deployment web -n shop", backup).text.hasSuffix(manifest(2)))
-        #expect(try kube(store, "history deployment web -n shop", backup).text.contains("a backup has no history"))
+        #expect(
+            try kube(store, "history deployment web -n shop", backup).text.contains("a backup, which has no history"))
     }
 
     @Test func customKindIsResolvedByADeletedCRDAndAnAmbiguousOneIsRejected() throws {

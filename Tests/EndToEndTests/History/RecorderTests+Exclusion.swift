@@ -44,7 +44,7 @@ extension RecorderTests {
         #expect(
             try Files.containing("HIDDEN", below: directory) == []
                 && Files.containing("VISIBLE", below: directory) != [])
-        #expect(try StoreView(directory).excludedPrefixes.count == 2)
+        #expect(try StoreView(directory).excluded.all.count == 2)
     }
 
     @Test("Without exclusions, the list of prefixes in a restored cluster is an ordinary key")
@@ -98,7 +98,7 @@ extension RecorderTests {
         }
         for output in outputs { #expect(output.contains("begin with /s/, t are missing"), "\(output)") }
         func prefixes(of name: String) throws -> [String] {
-            try StoreView(testDir(name), scope: .changes(from: nil, to: nil)).excludedPrefixes.map {
+            try StoreView(testDir(name), scope: .changes(from: nil, to: nil)).excluded.all.map {
                 String(decoding: $0, as: UTF8.self)
             }
         }

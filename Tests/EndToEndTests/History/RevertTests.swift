@@ -186,7 +186,9 @@ struct RevertTests {
         try store.ctl("del", "/app/", "--prefix")
         try store.ctl("lease", "revoke", "2")
         let plain = try store.revert("/app/", "--to", to, "--yes")
-        #expect(plain.succeeded && plain.text.contains("1 skipped as expired, 2 skipped as locks"), "\(plain.text)")
+        #expect(
+            plain.termination == .exit(1) && plain.text.contains("1 skipped as expired, 2 skipped as locks"),
+            "\(plain.text)")
         let run = try store.revert(["/app/", "--to", to, "--force"], answering: "y") {
             try store.ctl("lease", "revoke", "3")
         }

@@ -133,7 +133,8 @@ struct RunbookTests {
         try expectCluster(of: [member], has: keys)
     }
 
-    @Test func lostQuorum() throws {
+    @Test(arguments: [("3.", "Force a new cluster instead"), ("Force", "3. Make it a cluster of one")])
+    func lostQuorum(section: String, alternative: String) throws {
         let cluster = try start(["a", "b", "c", "d"])
         let behind = cluster.members[0]
         let best = cluster.members[1]
@@ -149,12 +150,12 @@ struct RunbookTests {
         let choice = try runbook.run("2.", ["DIRECTORIES": "\(behind.directory) \(best.directory)"])
         #expect(choice.contains("rm \(best.directory)/member/forced\n"), "\(choice)")
         #expect(choice.contains("best survivor: \(best.directory)\n"), "\(choice)")
-        try runbook.run("3.", on: best)
+        try runbook.run(section, on: best)
         try runbook.run("4.", on: behind)
         let addition = try open("add-a-member", askingMember: best)
         for member in [behind, cluster.members[2]] { try addition.run("With the package", on: member) }
         try expectCluster(of: Array(cluster.members.prefix(3)), has: keys.merging(["/app/late": "four"]) { $1 })
-        #expect(runbook.unvisited == [])
+        #expect(runbook.unvisited == [alternative])
     }
 
     @Test func everythingLostButTheArchive() throws {
@@ -168,7 +169,7 @@ struct RunbookTests {
         let preview = try runbook.run("1.")
         let index = String(try #require(preview.firstMatch(of: /clients will see.*?index (\d+)/), "\(preview)").1)
         let shared = [
-            "INDEX": index, "TOKEN": "restore-1", "CLUSTER": cluster.members[0].initialCluster.joined(separator: ","),
+            "INDEX": index, "CLUSTER": cluster.members[0].initialCluster.joined(separator: ","),
         ]
         for member in cluster.members { try runbook.run("2.", on: member, shared) }
         for member in cluster.members { try runbook.run("3.", on: member) }

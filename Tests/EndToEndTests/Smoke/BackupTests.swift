@@ -138,7 +138,7 @@ struct BackupTests {
         for member in cluster.members { member.kill() }
         mkdir(testDir("cold"), 0o700)
         let cold = try Run(Program.client, ["backup", "--data-dir", one.directory, "--backup-dir", testDir("cold")])
-        #expect(cold.succeeded, "\(cold.text)")
+        #expect(cold.termination == .exit(1) && cold.text.contains("other voters"), "\(cold.text)")
         #expect(Files.names(testDir.path).allSatisfy { !$0.contains(".backup-") && !$0.contains("partial") })
 
         for (name, flags) in [("hot", []), ("cold", []), ("new/over/http", ["--force-new-cluster"])] {

@@ -162,7 +162,7 @@ struct BackupAccidentTests {
         for member in cluster.members { member.kill() }
         #expect(!member.log.contains("only member"))
         Files.remove(member.directory)
-        let run = try Program.etcliteutl("restore", testDir("backup.db"), "--data-dir", member.directory)
+        let run = try Program.etcliteutl("snapshot", "restore", testDir("backup.db"), "--data-dir", member.directory)
         #expect(run.succeeded && run.text.contains("only member of the new cluster"), "\(run.text)")
         try member.start()
         try member.awaitLog("--initial-cluster lists 2 members, but this is the only member")

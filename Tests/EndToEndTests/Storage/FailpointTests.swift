@@ -49,6 +49,10 @@ struct FailpointTests {
         "auto-join.removed", "auto-join.admitted", "auto-join.caught-up", "auto-join.restored", "auto-join.confirmed",
         "auto-join.setting-aside", "auto-join.created", "auto-join.root-changed",
     ]
+    /// Tests/Models/restores.py covers these.
+    private static let agreementFailpoints = [
+        "restore.voted", "restore.agreed", "restore.state-written", "restore.logged",
+    ]
     private static let backupFailpoints = ["backup.copied", "backup.before-rename"]
     private static let restoreFailpoints = ["restore.copied", "restore.before-rename"]
     private static let replayFailpoints = ["replay.tree-made", "replay.before-rename"]
@@ -76,6 +80,7 @@ struct FailpointTests {
             + ArchiverTests.failpoints
             + V3LargeDeletionTests.failpoints + V3ReadPoolTests.failpoints + LogRepairTests.failpoints
             + ErasureTests.failpoints + Self.undoFailpoints + Self.upgradeFailpoints + Self.joinFailpoints
+            + Self.agreementFailpoints
         #expect(found == Set(Self.serverCrashPoints.map(\.name) + offline + others))
     }
 

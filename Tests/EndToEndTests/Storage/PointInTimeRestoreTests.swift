@@ -76,34 +76,20 @@ struct PointInTimeRestoreTests {
         try Program.etcliteutl("restore", "--archive", testDir("archive"), "--to", time, "--dry-run")
     }
 
-    @Test func timelineRestoredToTheStartOfAPrunedOneDoesNotShowWhatThatGaveUp() throws {
+    @Test func timeDoesNotChooseAmongTimelinesAndOnlyThoseThatNoneContinuesAreJudged() throws {
         let archive = testDir("archive")
-        let old = try live(in: "old", writing: ["early", "kept", "given up", "given up too"])
-        _ = try succeed("restore", "--archive", archive, "--to", "@3", "--data-dir", testDir("second"))
-        // As after pruning, the archive lacks the first entries of the second timeline.
-        let second = try Server(testDir("second"))
-        try #require(try V3JSONClient(port: second.port).put("/t", "pruned") != nil)
-        try second.stop()
-        Files.remove(HistoryFiles(of: second).path)
-        _ = try live(in: "second", writing: ["later"])
-        let pruned = try #require(HistoryFiles.timelines(in: archive).first { !$0.bases.isEmpty })
-        let start = try #require(pruned.bases.min()?.firstMatch(of: /base-0*(\d+)/)).1
-        _ = try succeed("restore", "--archive", pruned.path, "--to", String(start), "--data-dir", testDir("third"))
-        _ = try live(in: "third", writing: ["last"])
-        let run = try restore(to: old[2])
-        #expect(!run.succeeded && run.text.contains("has 3 timelines"), "\(run.text)")
-    }
-
-    @Test func timeChoosesItsTimelineUnlessItsWritesWereGivenUp() throws {
-        let old = try live(in: "old", writing: ["early", "kept", "given up", "given up too"])
-        let beforeRestore = try Run("date", ["-u", "+%FT%T.%NZ"]).text.trimmingCharacters(in: .newlines)
-        _ = try succeed("restore", "--archive", testDir("archive"), "--to", "@3", "--data-dir", testDir("new"))
-        let new = try live(in: "new", writing: ["later", "last"]).suffix(2)
-        for (time, revision) in zip([old[0]] + new, ["2", "1000000004", "1000000005"]) {
-            let run = try restore(to: time)
-            #expect(run.succeeded && run.text.contains(" \(revision), bumped"), "\(run.text)")
+        let old = try live(in: "old", writing: ["early", "kept", "given up"])
+        let first = try #require(HistoryFiles.timelines(in: archive).first).path
+        _ = try succeed("restore", "--archive", archive, "--to", "@3", "--data-dir", testDir("new"))
+        let new = try live(in: "new", writing: ["later"])
+        for time in [old[0], old[2]] + new { #expect(try restore(to: time).text.contains("has 2 timelines")) }
+        let second = try #require(HistoryFiles.timelines(in: archive).first { $0.path != first }).path
+        for (timeline, passes) in [(first, true), (second, false)] {
+            try Files.write([], to: "\(timeline)/disputed.0.\(timeline.split(separator: "/").last ?? "").1")
+            for command in ["status", "verify"] {
+                #expect(try Program.etcliteutl(command, archive).succeeded == passes, "\(command) \(timeline)")
+            }
         }
-        for time in [old[2], beforeRestore] { #expect(try restore(to: time).text.contains("has 2 timelines")) }
     }
 
     @Test(arguments: [SIGINT, SIGTERM, SIGHUP, SIGPIPE])
@@ -120,14 +106,14 @@ struct PointInTimeRestoreTests {
         let preview = try succeed(
             "restore", "--archive", archive, "--to", "@7", "--data-dir", testDir("dry"), "--dry-run")
         #expect(
-            preview.contains("7, bumped to 1000000007") && preview.contains("revision 11")
+            preview.contains(/7, bumped to \d{13}/) && preview.contains("revision 11")
                 && !Files.exists(testDir("dry")))
         let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
         for member in cluster.members {
             let text = try succeed(
                 "restore", "--archive", archive, "--to", "@7", "--data-dir", member.directory, "--name", member.name,
                 "--initial-cluster", member.initialCluster.joined(separator: ","))
-            #expect(text.hasPrefix("timeline:") && text.contains("--bump-revision 1000000000"), "\(text)")
+            #expect(text.hasPrefix("timeline:") && text.contains("--to "), "\(text)")
         }
         try cluster.start()
         let client = V3JSONClient(port: cluster.ports[0])
@@ -135,15 +121,16 @@ struct PointInTimeRestoreTests {
             try client.range("/").states.map(\.value) == ["7"] && client.range("/", at: 4).states.map(\.value) == ["4"])
         #expect(try cluster.members[1].files().files["/v2"]?.value == "6")
         #expect(try client.call("kv/range", ["key": V3JSONClient.base64("/k"), "revision": "9"]) == nil)
-        #expect(try client.put("/k", "new") == 1_000_000_008)
+        let new = try #require(try client.put("/k", "new"))
+        #expect(new > 1_000_000_000_000)
         for port in cluster.ports {
             #expect(try watch(port: port, from: 3).contains(#""mod_revision":"3""#))
-            #expect(try watch(port: port, from: 8).contains(#""mod_revision":"1000000008""#))
-            #expect(try watch(port: port, from: 12).contains(#""compact_revision":"1000000007""#))
+            #expect(try watch(port: port, from: 8).contains(#""mod_revision":"\#(new)""#))
+            #expect(try watch(port: port, from: 12).contains(#""compact_revision":"\#(new - 1)""#))
         }
         #expect(try client.call("maintenance/hashkv", ["revision": "5"]) != nil)
         #expect(try client.call("kv/compaction", ["revision": "500"]) != nil)
-        #expect(try client.range("/", at: 1_000_000_007).states.map(\.value) == ["7"])
+        #expect(try client.range("/", at: new - 1).states.map(\.value) == ["7"])
         try cluster.stopAndExpectNoViolations()
     }
 

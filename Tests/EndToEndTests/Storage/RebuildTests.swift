@@ -78,13 +78,15 @@ struct RebuildTests {
         #expect(check.succeeded && check.text.contains("matches a replay of the log"), "\(check.text)")
     }
 
-    @Test("A compacted directory serves the same keys at the same index, with an empty log")
+    @Test("A compacted directory serves the same keys at the same index, without the entries that tree.db has")
     func compactedDirectoryServesSameKeysWithoutLog() throws {
         let testDir = try TestDirectory()
         let (directory, ledger) = try Sample.long().copy(to: testDir("data"))
         let compact = try Program.etcliteutl("compact", directory, "--into", testDir("small"))
         #expect(compact.succeeded, "\(compact.text)")
-        let entries = try Program.sqlite3(testDir("small") + "/member/log.db", "select * from log")
+        let applied = try Program.sqlite3(testDir("small") + "/member/tree.db", "select applied_index from state").text
+        let entries = try Program.sqlite3(
+            testDir("small") + "/member/log.db", "select * from log where \"index\" <= \(applied)")
         #expect(entries.succeeded && entries.text.isEmpty, "\(entries.text.prefix(300))")
         let server = try Server(testDir("small"))
         try ledger.expectNoViolations(on: server)

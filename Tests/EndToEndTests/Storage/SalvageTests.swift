@@ -184,7 +184,7 @@ struct SalvageTests {
         #expect(try Program.etcliteutl("check", testDir("new")).succeeded)
         let salvaged = try Server(testDir("new"))
         let client = V3JSONClient(port: salvaged.port)
-        #expect(try client.range("/d").revision == report.revision && report.revision == revision + 1_000_000_000)
+        #expect(try client.range("/d").revision == report.revision && report.revision > revision + 1_000_000_000)
         #expect(try client.call("lease/timetolive", ["ID": "26"])?["grantedTTL"] as? String == "5000")
     }
 

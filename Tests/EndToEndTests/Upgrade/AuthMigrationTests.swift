@@ -121,7 +121,9 @@ struct AuthMigrationTests {
         try Self.start(etcd)
         try Client(port: etcd.port).verify()
 
-        #expect(try Program.etcliteutl("restore", testDir("saved.db"), "--data-dir", testDir("back")).succeeded)
+        #expect(
+            try Program.etcliteutl("restore", testDir("saved.db"), "--bump-revision=0", "--data-dir", testDir("back"))
+                .succeeded)
         let restored = try Server(testDir("back"))
         try Client(port: restored.port).verify()
     }

@@ -182,7 +182,8 @@ struct EtcdMigrationTests {
                 environment: environment
             ).succeeded)
         let run = try Run(
-            Program.client, ["snapshot", "restore", testDir("saved.db"), "--data-dir", testDir("new")],
+            Program.client,
+            ["snapshot", "restore", testDir("saved.db"), "--data-dir", testDir("new"), "--bump-revision", "0"],
             environment: environment)
         #expect(run.succeeded, "\(run.text)")
         let server = try Server(testDir("new"))

@@ -40,11 +40,10 @@ struct FormatUpgradeTests {
         }
     }
 
-    /// A stopped member as release 1.3 leaves it: in format 1, and without the marker of a new cluster.
-    private func upgradedServer() throws -> Server {
-        let files = try GoldenFiles(of: "1.3")
-        try #require(try files.run("cp -a imported \(testDir("data"))").succeeded)
-        return try Server(testDir("data"))
+    /// A member as release 1.3 leaves it, in format 1. It is not ready yet.
+    private func upgradedServer(environment: [String: String] = [:]) throws -> Server {
+        try #require(try GoldenFiles(of: "1.3").run("cp -a imported \(testDir("data"))").succeeded)
+        return try Server(spawning: testDir("data"), environment: environment)
     }
 
     private func format(at port: UInt16) throws -> String {
@@ -68,55 +67,61 @@ struct FormatUpgradeTests {
         for name in ["a", "b"] { try cluster[name].spawn() }
         try cluster["a"].awaitReady()
         #expect(try format(at: cluster["a"].listenPeerPort) == "1")
-        // Only a follower knows that the cluster is new, as if the other had begun with release 1.3.
-        try cluster["a"].stop()
-        Files.remove(try cluster["a"].directory + "/member/new-cluster")
-        try cluster["a"].start()
-        try cluster.moveLeader(to: cluster["a"])
         try cluster["c"].start()
-        #expect(
-            try !Files.exists(cluster["c"].directory + "/member/new-cluster"),
-            "it might have joined an upgraded cluster")
         for member in cluster.members { #expect(try eventually { try format(at: member.listenPeerPort) == "2" }) }
         try cluster.stopAndExpectNoViolations()
     }
 
-    @Test func upgradedMemberWaitsForTheOperatorAndSurvivesAKillWithinItsMigration() throws {
-        let server = try upgradedServer()
-        let status = try Run(Program.client, ["--endpoints", "127.0.0.1:\(server.port)", "status", "--check"])
-        #expect(status.succeeded, "\(status.text)")
-        #expect(try ctl(server, "status").contains("etclitectl upgrade finalize"))
-
-        try #require(
-            try V3JSONClient(port: server.port).call("maintenance/alarm", ["action": "ACTIVATE", "alarm": "NOSPACE"])
-                != nil)
-        #expect(try ctl(server, "upgrade finalize --yes").contains("NOSPACE alarm is raised"))
-        #expect(try server.client().request("POST", "/etclite/upgrade", json: #"{"format":2}"#).status == 400)
-        _ = try ctl(server, "alarm disarm")
-        _ = try ctl(server, "snapshot save \(testDir("before.db"))")
-        try server.stop()
-        try server.restart(environment: ["ETCLITE_FAILPOINT": "tree.migrated"])
-        #expect(try format(at: server.peerPort) == "1")
-        _ = try ctl(server, "upgrade finalize --yes")
+    @Test func upgradedMemberFinalizesItselfAndSurvivesAKillWithinItsMigration() throws {
+        let server = try upgradedServer(environment: ["ETCLITE_FAILPOINT": "tree.migrated"])
         try #require(server.child.wait(seconds: 60) != nil)
         try server.restart()
         #expect(try format(at: server.peerPort) == "2" && ctl(server, "get /etcd/a") == "/etcd/a\ntwo\n")
         #expect(try !ctl(server, "status").contains("finalize"))
+        #expect(try ctl(server, "upgrade finalize --yes").contains("nothing to finalize"))
+    }
 
-        _ = try ctl(server, "snapshot save \(testDir("after.db"))")
-        for (name, expected) in [("before", "1"), ("after", "2")] {
-            try #require(
-                try Program.etcliteutl("restore", testDir(name + ".db"), "--data-dir", testDir(name)).succeeded)
-            let restored = try Server(testDir(name))
-            #expect(try format(at: restored.peerPort) == expected)
+    @Test func spaceAlarmDelaysTheChangeOfFormatAndOldRowsAreClassifiedInSteps() throws {
+        try Program.skipUnlessInstalled("sqlite3")
+        let cluster = try LocalCluster(["a", "b", "c"], in: testDir)
+        let a = try cluster["a"]
+        a.environment["ETCLITE_BACKFILL_BYTES"] = "2000"
+        for name in ["a", "b"] { try cluster[name].spawn() }
+        try a.awaitReady()
+        let client = V3JSONClient(port: a.port)
+        // The GLOB of format 1 takes this Latin-1 for text.
+        for number in 0..<30 {
+            let pair = ["key": Data("k\(number)".utf8), "value": Data([0xa9])].mapValues { $0.base64EncodedString() }
+            try #require(try client.call("kv/put", pair) != nil)
         }
+        try #require(try a.client().request("PUT", "/v2/keys/k?value=%A9").isSuccess)
+        try #require(try client.call("maintenance/alarm", ["action": "ACTIVATE", "alarm": "NOSPACE"]) != nil)
+        try cluster["c"].start()
+        let finalize = ["--endpoints", "127.0.0.1:\(a.port)", "upgrade", "finalize", "--yes"]
+        #expect(try Run(Program.client, finalize).text.contains("NOSPACE alarm is raised"))
+        #expect(try format(at: a.listenPeerPort) == "1")
+        try #require(try client.call("maintenance/alarm", ["action": "DEACTIVATE", "alarm": "NOSPACE"]) != nil)
+        let query =
+            "select count(*) from (select value from v3_keys union all select value from v2_keys) where value = 'X''A9'''"
+        for member in cluster.members {
+            #expect(try eventually { try Program.sqlite3(member.directory + "/member/tree.db", query).text == "31\n" })
+        }
+        #expect(eventually { Files.exists(a.directory + "/member/backfilled") })
+        // As in a member that has joined a cluster of 1.4 after its import, or a copy from the middle of a backfill.
+        let b = try cluster["b"]
+        try b.stop()
+        for table in ["revisions", "nodes"] {
+            try ExternalEdit.run("UPDATE \(table) SET literals = NULL", on: b.directory + "/member/tree.db")
+        }
+        try b.start()
+        #expect(try eventually { try Program.sqlite3(b.directory + "/member/tree.db", query).text == "31\n" })
+        try cluster.stopAndExpectNoViolations()
     }
 
     @Test func operatorsTableThatTheMigrationNeedsStopsTheMemberWhileItCanStillGoBack() throws {
-        let server = try upgradedServer()
-        try server.stop()
-        try ExternalEdit.run("CREATE TABLE Readers(name)", on: server.directory + "/member/tree.db")
-        try server.respawn()
+        try #require(try GoldenFiles(of: "1.3").run("cp -a imported \(testDir("data"))").succeeded)
+        try ExternalEdit.run("CREATE TABLE Readers(name)", on: testDir("data/member/tree.db"))
+        let server = try Server(spawning: testDir("data"))
         #expect(
             server.child.wait(seconds: 60) == .exit(1) && server.log.contains("has the table Readers"), "\(server.log)")
     }

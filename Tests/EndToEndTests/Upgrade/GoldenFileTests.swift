@@ -56,12 +56,14 @@ struct GoldenFileTests {
             'SELECT key, value, version, lease FROM v3_keys; SELECT key, value, expiration, parent, name FROM v2_keys;
             SELECT * FROM v3_permissions; SELECT * FROM v2_permissions'
             """
+        let before = try files.run(contents)
+        // A learner is absent.
+        #expect(try files.run("etclitectl upgrade status").text.contains("has format 1"))
         #expect(
             try files.run("etclitectl member remove $(etclitectl member list | grep 'true$' | cut -d , -f 1)").succeeded
         )
-        let before = try files.run(contents)
-        #expect(try files.run("etclitectl upgrade status").text.contains("has format 1"))
-        #expect(try files.run("etclitectl upgrade finalize --yes").text.contains("has format 2"))
+        #expect(try eventually { try files.run("etclitectl upgrade status").text.contains("has format 2") })
+        #expect(try files.run("etclitectl upgrade finalize --yes").succeeded)
         #expect(try before.succeeded && files.run(contents).text == before.text, "\(before.text)")
         try server.stop()
         let sizes = "sqlite3 -readonly %/member/tree.db \"SELECT size FROM v3_keys WHERE key = '/app/binary'\""
@@ -126,8 +128,8 @@ struct GoldenFileTests {
 
     @Test func releasedMarkersAreUnderstood() throws {
         let markers = Set(MarkerFile.allCases.map { $0.path(in: DataDirectory(path: ".")) })
-        // An alarm itself tells what `nospace` did, so that file is ignored.
-        let ignored = ["1.3, empty files: ./member/nospace"]
+        // An alarm itself tells what `nospace` did, and every cluster does what `new-cluster` did.
+        let ignored = ["1.3, empty files: ./member/nospace", "1.4, empty files: ./member/new-cluster"]
         #expect(try Golden.brokenFacts("markers", ["empty files": markers]) == ignored)
     }
 

@@ -100,7 +100,7 @@ struct ClusterMembershipTests {
     }
 
     /// Also in a format that the peer lacks, where `senderTooOld` would end its process.
-    @Test(arguments: ["1.0.0-rc.2", "1.0.0", "1.1.0", "1.2.0", "1.2.17", "1.2-dev", "0.9.0"], [1, 2])
+    @Test(arguments: ["1.0.0-rc.2", "1.0.0", "1.1.0", "1.2.0", "1.2.17", "1.2-dev", "1.3.0", "0.9.0"], [1, 2])
     func releaseBeforeThePreviousOneIsToldWhichToGoThrough(release: String, format: Int) {
         var membership = membership([member(one), member(two)])
         membership.format = format
@@ -108,11 +108,11 @@ struct ClusterMembershipTests {
         let rejection = membership.checkHandshake(of: two, running: program)
         #expect(rejection?.reason == .incompatibleVersion && membership.programs.isEmpty)
         #expect(rejection?.text.hasPrefix("etclite \(release) cannot run beside") == true)
-        #expect(rejection?.text.split(separator: " ").contains("1.3") == true)
+        #expect(rejection?.text.split(separator: " ").contains("1.4") == true)
     }
 
     @Test(arguments: [
-        "1.3.0", "1.3.0-rc.1", "1.4.0", "1.10.0", "2.0.0", "", "next", "1", "1.", "1.99999999999999999999",
+        "1.4.0", "1.4.0-rc.1", "1.5.0", "1.10.0", "2.0.0", "", "next", "1", "1.", "1.99999999999999999999",
     ])
     func anyOtherReleaseIsAccepted(release: String) {
         var membership = membership([member(one), member(two)])

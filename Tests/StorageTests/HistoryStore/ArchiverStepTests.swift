@@ -4,6 +4,7 @@ import Raft
 import TestSupport
 import Testing
 
+@testable import Archiving
 @testable import HistoryStore
 @testable import StateStore
 @testable import StateTransfer

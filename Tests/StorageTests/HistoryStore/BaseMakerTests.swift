@@ -6,6 +6,7 @@ import Synchronization
 import TestSupport
 import Testing
 
+@testable import Archiving
 @testable import HistoryStore
 @testable import StateStore
 @testable import StorageFiles

@@ -220,8 +220,9 @@ struct TimelineNumberTests {
         let directory = DataDirectory(path: temporary.file("new"))
         try FileOperations.makeDirectories(directory.member)
         let members = [Member(id: Logs.identity.member, peerURLs: ["http://a:2380"])]
-        _ = try BackupFile.restore(
-            temporary.file("backup"), into: directory, as: .init(identity: Logs.identity, members: members))
+        _ = try BackupFile.unpack(temporary.file("backup"), to: directory.stateDatabase)
+        _ = try ClusterStart.detach(directory.stateDatabase, from: "backup")
+        try ClusterStart(identity: Logs.identity, members: members).write(in: directory, log: directory.log)
         let new = try timeline(of: directory.stateDatabase, after: [Logs.entry(6, term: 2)])
         #expect(new != old && new > 1)
     }

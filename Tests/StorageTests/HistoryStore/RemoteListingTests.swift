@@ -4,6 +4,7 @@ import StateStore
 import StorageFiles
 import Testing
 
+@testable import Archiving
 @testable import HistoryStore
 
 extension RemoteListing {

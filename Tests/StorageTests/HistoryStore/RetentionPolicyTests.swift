@@ -3,6 +3,7 @@ import History
 import Raft
 import Testing
 
+@testable import Archiving
 @testable import HistoryStore
 @testable import StateStore
 

@@ -1,6 +1,7 @@
 import History
 import Testing
 
+@testable import Archiving
 @testable import HistoryStore
 
 @Suite("Resolving times")

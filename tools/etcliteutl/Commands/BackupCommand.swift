@@ -19,8 +19,8 @@ struct BackupCommand: AsyncParsableCommand {
             Without a directory, downloads the backup from the first of the endpoints that is healthy. With authentication, --user needs the role root.
             With - as the file, the backup is made and verified in TMPDIR and then written to standard output, and all messages \
             go to standard error.
-            If the member has no quorum, or has stopped with writes that are not known to be committed, the backup may lack \
-            acknowledged writes. It is then kept, but the exit status is 1.
+            If the member has no quorum, or is stopped and has other voters or writes that are not known to be committed, the \
+            backup may lack acknowledged writes. It is then kept, but the exit status is 1.
             """
     ).withExamples("/var/lib/etclite backup.db", "--endpoints http://192.168.0.10:2379 backup.db")
 
@@ -59,41 +59,25 @@ struct BackupCommand: AsyncParsableCommand {
         }
     }
 
-    /// Makes the backup, and returns the entries of a directory's log that it omits.
-    private struct Outcome {
-        let manifest: CopyManifest
-        var omittedTail: UncommittedTail?
-        /// Whether the backup may lack acknowledged writes.
-        var isDoubtful = false
-    }
-
-    private func make(_ file: String) async throws -> Outcome {
+    private func make(_ file: String) async throws -> Backup.Outcome {
         let result = try await copy(to: file)
+        for notice in result.doubt.notices { Output.note(notice) }
+        if treeOnly {
+            Output.note("the log was not read; writes after index \(result.manifest.applied.index) are omitted")
+        }
         for notice in try ExcludedPrefixes.notices(forFile: file) { Output.note(notice) }
         return result
     }
 
-    private func copy(to file: String) async throws -> Outcome {
+    private func copy(to file: String) async throws -> Backup.Outcome {
         if paths.count == 1 {
             common.startProgress("waiting for the server's copy")
-            let (manifest, mayBeStale): (CopyManifest, Bool) = try await connection.downloadBackup(
-                to: file, within: commandTimeout)
-            if mayBeStale { Output.note(Backup.staleNotice) }
-            return Outcome(manifest: manifest, isDoubtful: mayBeStale)
+            return try await connection.downloadBackup(to: file, within: commandTimeout)
         }
-        if treeOnly {
-            let manifest = try Backup.make(ofStateIn: paths[0], to: file, progress: common.progressReporter())
-            Output.note("the log was not read; writes after index \(manifest.applied.index) are omitted")
-            return Outcome(manifest: manifest)
+        if treeOnly { return try Backup.make(ofStateIn: paths[0], to: file, progress: common.progressReporter()) }
+        return try Remedy.suggesting(for: paths[0]) {
+            try Backup.make(of: paths[0], to: file, progress: common.progressReporter())
         }
-        var omittedTail: UncommittedTail?
-        var isDoubtful = false
-        let manifest = try Remedy.suggesting(for: paths[0]) {
-            try Backup.make(
-                of: paths[0], to: file, progress: common.progressReporter(), onOmittedTail: { omittedTail = $0 },
-                warn: Output.note, onDoubt: { isDoubtful = true })
-        }
-        return Outcome(manifest: manifest, omittedTail: omittedTail, isDoubtful: isDoubtful)
     }
 
     func run() async throws {
@@ -102,11 +86,11 @@ struct BackupCommand: AsyncParsableCommand {
             file == StandardStreams.name
             ? try await StandardStreams.send(make) : (try await make(file), FileOperations.size(file) ?? 0)
         if common.json {
-            Output.print(json: outcome.manifest.json(file: file, bytes: bytes, omittedTail: outcome.omittedTail))
+            Output.print(json: outcome.manifest.json(file: file, bytes: bytes, omittedTail: outcome.doubt.omittedTail))
         } else {
             Output.print(table: outcome.manifest.rows(file: file) + [("size", sizeText(bytes))])
         }
-        if outcome.isDoubtful { throw Backup.doubt(about: file == StandardStreams.name ? "the backup" : file) }
+        if outcome.doubt.isDoubtful { throw Backup.doubt(about: file == StandardStreams.name ? "the backup" : file) }
     }
 }
 

@@ -40,9 +40,7 @@ extension ConnectionOptions {
     }
 
     /// Downloads an online backup from `GET /etclite/backup`, streams it to a file, and verifies it.
-    func downloadBackup(to path: String, within timeout: Duration?) async throws
-        -> (manifest: CopyManifest, mayBeStale: Bool)
-    {
+    func downloadBackup(to path: String, within timeout: Duration?) async throws -> Backup.Outcome {
         let url = try await chooseMember().with(target: "/etclite/backup")
         var headers = HTTPClientHeaders()
         if let (name, password) = try credentials() {
@@ -53,10 +51,8 @@ extension ConnectionOptions {
         let incoming = try IncomingBackup(to: path)
         do {
             let headers: HTTPClientHeaders = try await receive(request, into: incoming)
-            return (
-                try incoming.finish(stateHash: headers["X-Etclite-State-Hash"]),
-                headers["X-Etclite-May-Be-Stale"] != nil
-            )
+            let doubt: Doubt = Doubt(reason: headers["X-Etclite-May-Be-Stale"] == nil ? nil : Backup.staleNotice)
+            return (try incoming.finish(stateHash: headers["X-Etclite-State-Hash"]), doubt)
         } catch {
             if let error = error as? StorageError { throw error }
             throw StorageError.failed("\(url.hostHeader): \(url.explain(error))")

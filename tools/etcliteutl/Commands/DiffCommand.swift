@@ -62,7 +62,7 @@ struct DiffCommand: AsyncParsableCommand {
         }
         // A misspelt file would be a prefix without keys, and so pass a check for differences.
         if later == nil, let prefix,
-            FileSource.exists(prefix) || exitCode && (prefix.hasPrefix(".") || prefix.hasSuffix(".db"))
+            SourceKind(prefix) != nil || exitCode && (prefix.hasPrefix(".") || prefix.hasSuffix(".db"))
         {
             throw ValidationError(
                 "\(prefix) could be a second source or a prefix; for a source, add a prefix after it, or '' for all keys"
@@ -84,10 +84,12 @@ struct DiffCommand: AsyncParsableCommand {
     private func compare() async throws -> Bool {
         let (later, prefix): (String?, String?) = try operands
         let query: KeyQuery = target.query(prefix, common)
-        guard let later else { return try await query.printDifferences(from: from ?? .latest, to: to, isBrief: brief) }
+        guard let later else {
+            return try await query.printDifferences(from: from ?? .latest, to: to, isBrief: brief, isStrict: exitCode)
+        }
         let files: FileSource = FileSource(
             later, timeline: nil, space: target.space, progress: common.progressReporter(),
             errorLine: Output.standardError)
-        return try await query.printDifferences(from: from, with: .files(files), at: to, isBrief: brief)
+        return try await query.printDifferences(from: from, with: files, at: to, isBrief: brief, isStrict: exitCode)
     }
 }

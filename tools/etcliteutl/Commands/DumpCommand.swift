@@ -33,6 +33,8 @@ struct DumpCommand: AsyncParsableCommand {
     @OptionGroup var common: CommonOptions
 
     func run() async throws {
-        try await target.query(target.argument(prefix), common).dump(at: at, into: into, write: Output.write)
+        try await KeyQuery.dump(into: into, write: Output.write) {
+            (target.query(try target.argument(prefix), common), at)
+        }
     }
 }

@@ -7,7 +7,7 @@ import StorageFiles
 
 import enum GoCompat.JSONValue
 
-struct ListCommand: ParsableCommand {
+struct ListCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List the keys with a prefix, or those in a v2 directory.",
         usage: "etcliteutl ls <source> [<prefix>] [<options>]",
@@ -37,10 +37,10 @@ struct ListCommand: ParsableCommand {
 
     @OptionGroup var common: CommonOptions
 
-    func run() throws {
+    func run() async throws {
         var output: Output.Buffer = Output.Buffer()
         defer { output.flush() }
-        try target.files(common).read(KeyArgument(target.argument(prefix) ?? "", isPrefix: true), at: at) {
+        try await target.files(common).read(KeyArgument(target.argument(prefix) ?? "", isPrefix: true), at: at) {
             view, keys, index in
             if let path = keys.subtree {
                 return try view.visitTree(path, at: index, recursive: recursive, hidden: hidden) {
@@ -56,12 +56,12 @@ struct ListCommand: ParsableCommand {
 
     private func print(_ key: [UInt8], _ state: KeyState, in space: KeySpace, to output: inout Output.Buffer) {
         if common.json { return output.print(json: json(key, state, in: space)) }
-        let suffix = state.isDirectory ? "/" : long ? "  " + ValueDisplay(state.value).summary : ""
+        let suffix = state.isDirectory ? "/" : long ? "  " + ValueDisplay(state.value, of: key).summary : ""
         output.print(KeyFormat.format(key) + suffix)
     }
 }
 
-struct GetCommand: ParsableCommand {
+struct GetCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "get", abstract: "Print the value of a key.",
         usage: "etcliteutl get <source> <key> [<options>]",
@@ -95,25 +95,29 @@ struct GetCommand: ParsableCommand {
         _ = try target.key(key)
     }
 
-    func run() throws {
+    func run() async throws {
         let key = try target.key(key)
-        try target.files(common).read(KeyArgument(key, isPrefix: false), at: at) { view, keys, index in
+        try await target.files(common).read(KeyArgument(key, isPrefix: false), at: at) { view, keys, index in
             let name = KeyFormat.format(KeyFormat.parse(key))
             guard let state = try view.state(of: keys.range.start, in: keys.space, at: index) else {
                 throw StorageError.rejected("\(name): key not found")
+            }
+            if keys.space == .v2, target.space == nil, view.isV3Used {
+                Output.note("this key is in the v2 store, not in v3; name the API with --v2 or --v3")
             }
             if common.json { return Output.print(json: json(keys.range.start, state, in: keys.space)) }
             guard !state.isDirectory else {
                 throw StorageError.rejected("\(name): is a directory; list it with etcliteutl ls")
             }
             if raw { return Output.write(Output.isTerminal ? SafeText.forTerminal(state.value) : state.value) }
-            let display = ValueDisplay(state.value, modRevision: keys.space == .v3 ? state.modified : nil)
+            let display = ValueDisplay(
+                state.value, of: keys.range.start, modRevision: keys.space == .v3 ? state.modified : nil)
             if pretty || Output.isTerminal {
                 // The lines of a display are limited in number, and have their tabs escaped.
                 let text = display.format == .text ? String(decoding: state.value, as: UTF8.self) : display.text
                 return Output.print(text)
             }
-            guard display.object?.isSecret != true else {
+            guard display.object?.isSecret != true, display.format != .hidden else {
                 throw StorageError.rejected(
                     "\(name) is a Secret; add --raw for its stored bytes, or --pretty to see it without its data")
             }
@@ -125,7 +129,7 @@ struct GetCommand: ParsableCommand {
 
 private func json(_ key: [UInt8], _ state: KeyState, in space: KeySpace) -> JSONValue {
     let name: JSONValue = ["api": space.name, "key": JSONBytes(key)]
-    return name.adding(state.json(in: space))
+    return name.adding(state.json(of: key, in: space))
 }
 
 struct HistoryCommand: AsyncParsableCommand {

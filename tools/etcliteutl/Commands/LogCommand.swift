@@ -106,13 +106,14 @@ struct LogCommand: ParsableCommand {
         if line.command?.isDirectory == true { columns.append("(directory)") }
         // A transaction's entry shows one of its values, which it need not have written.
         if !payload.value.isEmpty, !line.isTransaction || line.outcome == nil {
-            columns.append(line.hasKeyValue ? format(value: line.value) : SafeText.escaped(line.value))
+            columns.append(
+                line.hasKeyValue ? format(value: line.value, of: payload.path) : SafeText.escaped(line.value))
         }
         return (columns + [outcome(of: line)].compactMap { $0 }).joined(separator: " ")
     }
 
-    private func format(value: [UInt8]) -> String {
-        let display = ValueDisplay(value)
+    private func format(value: [UInt8], of key: [UInt8]) -> String {
+        let display = ValueDisplay(value, of: key)
         return display.format == .text && display.inline != nil ? SafeText.escaped(value) : display.summary
     }
 
@@ -124,7 +125,7 @@ struct LogCommand: ParsableCommand {
         let first = line.changes.first
         let count = line.changes.count
         var changes = first.prefix(Self.maxChangesShown).map { change in
-            let value = change.after.map { $0.isDirectory ? "(directory)" : format(value: $0.value) }
+            let value = change.after.map { $0.isDirectory ? "(directory)" : format(value: $0.value, of: change.key) }
             return [change.action.name, KeyFormat.format(change.key), value ?? ""].filter { !$0.isEmpty }.joined(
                 separator: " ")
         }
@@ -164,7 +165,7 @@ extension LogListing.Line {
             "request": payload.request, "kind": kindName, "operation": operationName,
             "knownCommitted": isKnownCommitted, "outcome": outcomeName, "key": JSONBytes(payload.path),
         ]
-        json = json.adding(.contents(value))
+        json = json.adding(.contents(value, of: payload.path))
         if let command {
             let expiration = command.expiration.flatMap { TimeText.json($0 &- command.ttlClockOffset) }
             json = json.adding([

@@ -16,7 +16,7 @@ struct ReplayCommand: ParsableCommand {
             missing or corrupt. It must reproduce every recorded state hash on its way, and that of tree.db if that is readable. \
             A member without a history whose log has been compacted can be replayed only from tree.db onwards.
             Only entries that are known to be committed are applied. The new directory keeps the member's identity, log and \
-            history, so the server must be stopped. With --to, it becomes the only member of a new cluster, with new IDs.
+            history, so the server must be stopped. With --to, it is a restore: it becomes the only member of a new cluster.
             """
     ).withExamples("/var/lib/etclite --into new.etcd", "/var/lib/etclite --into new.etcd --to '1h ago'")
 
@@ -29,24 +29,20 @@ struct ReplayCommand: ParsableCommand {
 
     @OptionGroup var until: TargetOptions
 
-    @Option(
-        help: ArgumentHelp(
-            "With --to, add this to the v3 revision and the v2 index. The default is that of restoring a backup.",
-            valueName: "amount"))
-    var bumpRevision: UInt64?
-
+    @OptionGroup var bump: BumpOptions
     @OptionGroup var auth: AuthOptions
     @OptionGroup var common: CommonOptions
 
     func validate() throws {
-        guard until.to != nil || bumpRevision ?? 0 == 0 else { throw ValidationError("--bump-revision requires --to") }
+        guard until.to != nil || bump.bumpRevision ?? 0 == 0 else {
+            throw ValidationError("--bump-revision requires --to")
+        }
     }
 
     func run() throws {
         var replay = Replay(to: until.to)
         replay.space = until.space
-        replay.indexBump = bumpRevision ?? 0
-        replay.bumpTime = bumpRevision == nil ? timeOfDay : nil
+        replay.bump = bump.bumpRevision
         replay.mayDropAuth = auth.withoutAuth
         let report = try Remedy.suggesting(for: directory) {
             try replay.run(directory, into: into, progress: common.progressReporter())
@@ -62,20 +58,22 @@ struct ReplayCommand: ParsableCommand {
             let json: JSONValue = [
                 "directory": report.directory, "memberID": "\(report.identity.member)",
                 "clusterID": "\(report.identity.cluster)",
-                "revision": report.state.revisions.current, "v2Index": report.state.keysIndex, "bump": report.bump,
+                "revision": report.state.revisions.current, "v2Index": report.state.keysIndex,
+                "bump": report.member?.bump ?? 0,
                 "sameAsSource": report.isSameAsSource, "uncommittedEntries": report.uncommittedTail?.count ?? 0,
             ]
             return Output.print(json: json.adding(report.replay.json))
         }
         let ids = isNewCluster ? " (new)" : ""
-        let bump = report.bump == 0 ? "" : ", plus \(report.bump)"
+        let start = report.member.flatMap { $0.bump == 0 ? nil : $0.counters }
         let state = report.state
         Output.print(table: [
             ("replayed", report.directory), ("member", "\(report.identity.member)\(ids)"),
             ("cluster", "\(report.identity.cluster)\(ids)"), ("from", report.replay.startText),
-            ("entries applied", "\(report.replayed)"), ("applied", "\(state.applied.index)"),
+            ("entries applied", "\(report.replay.replayed)"), ("applied", "\(state.applied.index)"),
             ("last entry", TimeText.exact(state.time)),
-            ("revision", "\(state.revisions.current)\(bump)"), ("v2 index", "\(state.keysIndex)\(bump)"),
+            ("revision", "\(state.revisions.current)" + (start.map { ", bumped to \($0.revision)" } ?? "")),
+            ("v2 index", "\(state.keysIndex)" + (start.map { ", bumped to \($0.keysIndex)" } ?? "")),
             ("state hash", state.hash.hex), ("verification", report.replay.verificationText),
         ])
         guard !isNewCluster else {

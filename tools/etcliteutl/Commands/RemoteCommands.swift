@@ -1,5 +1,5 @@
+import Archiving
 import ArgumentParser
-import HistoryStore
 import Recovery
 import StorageFiles
 

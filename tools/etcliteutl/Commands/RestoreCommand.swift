@@ -1,6 +1,6 @@
+import Archiving
 import ArgumentParser
 import Discovery
-import HistoryStore
 import Presentation
 import Recovery
 import StorageFiles
@@ -25,7 +25,9 @@ struct RestoreCommand: ParsableCommand {
             clients will see. Without --to it restores the last archived entry, or fails if a gap or a corrupt file prevents that.
             The v2 events are dropped, so v2 watchers of the old cluster get error 401 (event index cleared). The revision \
             and the v2 index are bumped, so that v3 clients that have seen later revisions get "compacted" and list again.
-            For several members, run the command on each, with the same source, --to, --initial-cluster and token.
+            Leases and v2 TTLs of up to a minute end, and the cluster admits no client until the longest has passed.
+            For several members, run the command on each, with the same source and flags. They agree on the cluster's ID and \
+            revision when a majority has started.
             """
     ).withExamples("backup.db --data-dir new.etcd", "--archive /mnt/archive --to @567 --data-dir new.etcd")
 
@@ -58,11 +60,7 @@ struct RestoreCommand: ParsableCommand {
     @Option(help: "All members of the new cluster, as name=URL,name=URL. Defaults to this member alone.")
     var initialCluster: String?
 
-    @Option(
-        help: """
-            Token from which the member and cluster IDs are derived; use a new one for each restore. Defaults to "etcd-cluster" \
-            with --initial-cluster, and is random otherwise.
-            """)
+    @Option(help: "Only hosts with the same token form a cluster. Each restore gets new IDs, whatever its token.")
     var initialClusterToken: String?
 
     @Option(
@@ -75,18 +73,10 @@ struct RestoreCommand: ParsableCommand {
     @Flag(help: "Do not verify the SHA-256 digest of an etcd snapshot, and accept data that etcd marked CORRUPT.")
     var skipHashCheck = false
 
-    @Flag(help: "Create a single-member cluster from the data directory of a multi-member etcd cluster.")
+    @Flag(help: "Create a single-member cluster from a backup or an etcd data directory of several members.")
     var singleMember = false
 
-    @Option(
-        name: .customLong("bump-revision"),
-        help: ArgumentHelp(
-            """
-            Add this to the v3 revision and the v2 index, because clients may have seen higher values than the source has. By \
-            default, a sole member takes the amount from the clock, and several members add 1000000000. With --archive, it is a \
-            multiple of 1000000000 that leads well past the whole archive, and for etcd's files it is 0.
-            """, valueName: "amount"))
-    var bump: UInt64?
+    @OptionGroup var bump: BumpOptions
 
     @Flag(help: "Compact the v3 revisions, so that all v3 watchers of the old cluster must list again.")
     var markCompacted = false
@@ -108,11 +98,11 @@ struct RestoreCommand: ParsableCommand {
     private func member() throws -> Restore {
         let members = try RestoredMembership.ofFlags(
             name: name, initialCluster: initialCluster, advertised: initialAdvertisePeerUrls)
-        let token = initialClusterToken ?? (initialCluster == nil ? Restore.randomToken() : "etcd-cluster")
         var member = Restore(
             name: initialCluster == nil ? name : name ?? "default", peerURLs: members.peerURLs,
-            otherMembers: members.otherMembers, token: token, indexBump: bump ?? 0)
-        member.bumpTime = bump == nil && file != nil ? timeOfDay : nil
+            otherMembers: members.otherMembers, bump: bump.bumpRevision)
+        member.token = initialClusterToken ?? member.token
+        member.demandsMembership = true
         member.mayDropAuth = auth.withoutAuth
         member.skipsDigest = skipHashCheck
         member.marksCompacted = markCompacted
@@ -129,22 +119,28 @@ struct RestoreCommand: ParsableCommand {
             return try member().run(file, with: builder)
         }
         for notice in report.notices { Output.note(notice) }
-        let revision: Int64 = report.backup.revision + Int64(clamping: report.bump)
+        show(report)
+        if report.isDoubtful { throw Backup.doubt(about: dataDir) }
+    }
+
+    private func show(_ report: Restore.Report) {
+        let member: Restore.NewMember = report.member
+        let revision: UInt64 = member.counters.revision
         if common.json {
             let backup = report.backup
             let contents: JSONValue = [
                 "appliedIndex": backup.applied.index.value, "appliedTerm": backup.applied.term.value,
-                "v2Index": report.keysIndex, "revision": revision, "bump": report.bump,
+                "v2Index": member.counters.keysIndex, "revision": revision, "bump": member.bump,
                 "nodes": backup.nodes, "keys": backup.keys, "stateHash": backup.stateHash,
             ]
-            return Output.print(json: report.identity.json(directory: report.directory).adding(contents))
+            return Output.print(json: member.identity.json(directory: report.directory).adding(contents))
         }
         Output.print(table: [
-            ("restored", report.directory), ("member", report.identity.member.description),
-            ("cluster", report.identity.cluster.description), ("origin", report.identity.origin),
+            ("restored", report.directory), ("member", member.identity.member.description),
+            ("cluster", member.identity.cluster.description), ("origin", member.identity.origin),
             ("applied", "\(report.backup.applied.index)"),
-            ("revision", "\(report.backup.revision)" + (report.bump == 0 ? "" : ", bumped to \(revision)")),
-            ("v2 index", "\(report.keysIndex)"),
+            ("revision", "\(report.backup.revision)" + (member.bump == 0 ? "" : ", bumped to \(revision)")),
+            ("v2 index", "\(member.counters.keysIndex)"),
             ("v2 keys", count(report.backup.nodes, "node")), ("v3 keys", "\(report.backup.keys)"),
             ("state hash", report.backup.stateHash),
         ])
@@ -158,33 +154,34 @@ struct RestoreCommand: ParsableCommand {
         let source = ArchiveSource(try remote.open(scratchPrefix: prefix), scratchPrefix: prefix)
         // For several members the latest timeline is no default, because it changes when the first of them starts.
         // Nor is it for an earlier moment, at which another timeline may have been the cluster's.
-        var timeline: String? = timeline
-        if timeline == nil, case .time(let time)? = until.to, until.to != .latest {
-            timeline = try Archive.require(archive, source: source).timeline(at: time)?.description
-        }
         let plan = try ArchiveRestore(
             archive, source: source, timeline: timeline, takesLatest: until.to == nil && member.otherMembers.isEmpty,
-            to: until.to, in: until.space, bump: bump)
+            to: until.to, in: until.space)
         if until.to == nil, let lapse = source.records?.lapse(in: archive) { Output.note(lapse) }
-        try plan.requireSharedBump(for: member)
-        let preview = RestorePreview(plan: plan, marksCompacted: markCompacted)
+        let preview = RestorePreview(plan: plan, member: plan.informed(member))
         if !common.json { Output.print(table: preview.table) }
         if !common.json, let note = until.to?.indexNote(at: plan.target, in: until.space) { Output.print(note) }
         try plan.openFiles(progress: common.progressReporter())
         for notice in plan.notices { Output.note(notice) }
         if !member.otherMembers.isEmpty {
             Output.note(
-                "members that are restored to different points in time reject each other. "
+                "members that are restored to different points in time do not form a cluster. "
                     + "Restore the other members with: \(preview.flagsForOtherMembers)")
         }
         guard let builder else {
+            preview.warning.map(Output.note)
             return common.json
                 ? Output.print(json: preview.json(isDryRun: true)) : Output.print("dry run: nothing was written")
         }
         let report = try plan.run(as: member, with: builder, progress: common.progressReporter())
+        show(report, preview)
+        if report.isDoubtful { throw Backup.doubt(about: report.directory) }
+    }
+
+    private func show(_ report: ArchiveRestore.Report, _ preview: RestorePreview) {
         for error in report.replay.skipped { Output.note("not used: \(error)") }
         for notice in report.notices { Output.note(notice) }
-        let identity = report.identity
+        let identity = report.member.identity
         if common.json {
             let result = identity.json(directory: report.directory).adding(report.replay.json)
             return Output.print(json: result.adding(preview.json(isDryRun: false)))

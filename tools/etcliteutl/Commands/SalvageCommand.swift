@@ -33,11 +33,7 @@ struct SalvageCommand: ParsableCommand {
     @Option(help: "Comma-separated peer URLs. Defaults to those of the corrupt member, or else http://localhost:2380.")
     var initialAdvertisePeerUrls: String?
 
-    @Option(
-        name: .customLong("bump-revision"),
-        help: ArgumentHelp(
-            "Add this to the v3 revision and the v2 index, so that clients read the keys again.", valueName: "amount"))
-    var bump = Salvage.defaultIndexBump
+    @OptionGroup var bump: BumpOptions
 
     @Flag(help: "If the root user is unreadable or was not recorded, turn authentication off instead of failing.")
     var withoutAuth = false
@@ -54,7 +50,7 @@ struct SalvageCommand: ParsableCommand {
         var salvage = Salvage()
         salvage.peerURLs = try peerURLs()
         salvage.name = name
-        salvage.indexBump = bump
+        salvage.bump = bump.bumpRevision
         salvage.mayDropAuth = withoutAuth
         let report = try salvage.run(source, into: into, progress: common.progressReporter())
         for notice in report.notices { Output.note(SafeText.escaped(notice.utf8)) }
@@ -86,11 +82,11 @@ struct SalvageCommand: ParsableCommand {
                 "unreadable pages",
                 pages.isEmpty ? "none that hold data" : "\(pages.count): " + SafeText.shortened("\(pages)", to: 100)
             ),
-            ("member", "\(report.restored.identity.member) (new)"),
-            ("cluster", "\(report.restored.identity.cluster) (new)"),
+            ("member", "\(report.restored.member.identity.member) (new)"),
+            ("cluster", "\(report.restored.member.identity.cluster) (new)"),
             ("applied", "\(salvaged.reached)"),
-            ("v2 keys", "\(count(backup.nodes, "node")), at index \(report.restored.keysIndex)"),
-            ("v3 keys", "\(backup.keys), at revision \(revision(report))"),
+            ("v2 keys", "\(count(backup.nodes, "node")), at index \(report.restored.member.counters.keysIndex)"),
+            ("v3 keys", "\(backup.keys), at revision \(report.restored.member.counters.revision)"),
         ]
         for reason in LostKey.Reason.allCases where losses.keys.contains(where: { $0.reason == reason }) {
             rows.append((reason.rawValue, "\(losses.keys.count { $0.reason == reason }) \(meaning(of: reason))"))
@@ -115,8 +111,6 @@ struct SalvageCommand: ParsableCommand {
                 + "  etclite --name \(SafeText.shellQuoted(report.name)) --data-dir \(new)")
     }
 
-    private func revision(_ report: Salvage.Report) -> Int64 { report.restored.backup.revision + Int64(clamping: bump) }
-
     private func meaning(of reason: LostKey.Reason) -> String {
         switch reason {
         case .unreadable: "keys were not restored, because their values are unreadable"
@@ -137,9 +131,10 @@ struct SalvageCommand: ParsableCommand {
             ["api": $0.space.name, "after": $0.after.map(JSONBytes.init), "before": $0.before.map(JSONBytes.init)]
         }
         return [
-            "directory": into, "source": report.file, "memberID": "\(restored.identity.member)",
-            "clusterID": "\(restored.identity.cluster)", "storedIndex": salvaged.stored.map { $0.value },
-            "appliedIndex": salvaged.reached.value, "v2Index": restored.keysIndex, "revision": revision(report),
+            "directory": into, "source": report.file, "memberID": "\(restored.member.identity.member)",
+            "clusterID": "\(restored.member.identity.cluster)", "storedIndex": salvaged.stored.map { $0.value },
+            "appliedIndex": salvaged.reached.value, "v2Index": restored.member.counters.keysIndex,
+            "revision": report.restored.member.counters.revision,
             "nodes": restored.backup.nodes, "keys": restored.backup.keys, "corruptPages": salvaged.corruptPages,
             "lossless": losses.isEmpty, "verified": salvaged.isVerified, "canReplay": report.canReplay,
             "lostKeys": keys,

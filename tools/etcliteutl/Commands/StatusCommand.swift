@@ -1,6 +1,6 @@
+import Archiving
 import ArgumentParser
 import GoCompat
-import HistoryStore
 import OperatorText
 import Presentation
 import Recovery
@@ -44,7 +44,7 @@ struct StatusCommand: ParsableCommand {
             return try show(Archive.require(remote, source: ArchiveSource(Rclone(remote, isInteractive: true))))
         }
         guard directories.count == 1, let path = directories.first else { return try compare() }
-        if let archive = Archive(path), !DataDirectory(path: path).isInitialised { return try show(archive) }
+        if SourceKind(path) == .archive { return try show(Archive.require(path)) }
         if FileOperations.exists(path), !FileOperations.isDirectory(path) { return try show(backup: path) }
         let status: DirectoryStatus
         do throws(StorageError) { status = try DirectoryStatus(path, progress: common.progressReporter()) } catch {

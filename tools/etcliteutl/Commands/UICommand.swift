@@ -44,7 +44,7 @@ struct UICommand: ParsableCommand, Sendable {
             let bound = try loop.flatSubmit { listener.value.bind(.tcp(host: "127.0.0.1", port: requested)) }.wait()
             Output.print("http://127.0.0.1:\(bound ?? requested)/\(token)/")
         } catch let error as IOError {
-            let reason = String(cString: strerror(error.errnoCode)).lowercased()
+            let reason = FileOperations.errorText(error.errnoCode)
             throw StorageError.failed("cannot listen on 127.0.0.1:\(requested): \(reason); choose another --port")
         }
         Output.standardError("Open this address in a browser. Press Ctrl-C to stop.")

@@ -64,7 +64,7 @@ struct VerifyCommand: ParsableCommand {
     /// A directory that this user may not read counts as one, because that error names the user who may.
     private var isDataDirectory: Bool {
         guard let input, input != StandardStreams.name, FileOperations.isDirectory(input) else { return false }
-        return FileOperations.kind(DataDirectory(path: input).member) != nil || access(input, R_OK | X_OK) != 0
+        return SourceKind(input) == .directory || access(input, R_OK | X_OK) != 0
     }
 
     private func verifyDirectory() throws -> Verdict {

@@ -1,6 +1,5 @@
 import ArgumentParser
 import Discovery
-import FoundationEssentials
 import Glibc
 import ProcessSupport
 import Recovery
@@ -44,8 +43,16 @@ struct AuthOptions: ParsableArguments {
     var withoutAuth: Bool = false
 }
 
-/// Nanoseconds since 1970 UTC.
-var timeOfDay: Int64 { Int64(Date().timeIntervalSince1970 * 1e9) }
+/// The option of the commands that make a new cluster.
+struct BumpOptions: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            """
+            Add exactly this to the v3 revision and the v2 index. By default, both continue from the clock, above all that \
+            clients have seen. 0 means that no write was lost, and also keeps the leases and TTLs of up to a minute.
+            """, valueName: "amount"))
+    var bumpRevision: UInt64?
+}
 
 extension RestoredMembership {
     /// Like `init`, but throws a usage error.

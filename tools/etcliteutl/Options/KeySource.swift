@@ -77,7 +77,7 @@ struct KeySource: ParsableArguments {
 
     func query(_ name: String?, isPrefix: Bool = true, _ common: CommonOptions) -> KeyQuery {
         KeyQuery(
-            KeyArgument(name ?? "", isPrefix: isPrefix), in: .files(files(common)), isJSON: common.json,
+            KeyArgument(name ?? "", isPrefix: isPrefix), in: files(common), isJSON: common.json,
             line: { Output.print($0) }, errorLine: Output.standardError)
     }
 }

@@ -1,7 +1,7 @@
+import Archiving
 import ArgumentParser
 import FoundationEssentials
 import Glibc
-import HistoryStore
 import Recovery
 import StorageFiles
 
@@ -43,7 +43,7 @@ struct RemoteOptions: ParsableArguments {
     }
 
     /// Nil without the options.
-    func open(scratchPrefix: String?) throws -> (any ArchiveStore)? {
+    func open(scratchPrefix: String?) throws -> (any ArchiveReader)? {
         if let archiveRemote { return Rclone(archiveRemote, isInteractive: true) }
         guard let restoreCommand, let listCommand else { return nil }
         let listing: Data

@@ -4,6 +4,7 @@ import History
 import HistoryStore
 import Presentation
 import Recovery
+import StateTransfer
 
 extension HistoryReplay.Report {
     var json: JSONValue {
@@ -37,8 +38,7 @@ extension HistoryReplay.Report {
         }
         if comparisons.entries > 0 {
             compared.append(
-                "reproduced the recorded counters of \(comparisons.entries) \(comparisons.entries == 1 ? "entry" : "entries")"
-            )
+                "reproduced the recorded counters of \(count(comparisons.entries, "entry", plural: "entries"))")
         }
         if comparisons.includesStoredState {
             compared.append("the state hash and counters match the source's state database at its applied index")
@@ -72,58 +72,67 @@ func sizeText(_ bytes: some BinaryInteger) -> String { GoFormat.size(Int64(clamp
 /// The state that the clients of the old cluster will see after a restore from an archive.
 struct RestorePreview {
     let plan: ArchiveRestore
-    let marksCompacted: Bool
+    let member: Restore
 
-    private var revision: UInt64 { UInt64(clamping: UInt128(clamping: plan.target.revision) + UInt128(plan.bump)) }
-    private var keysIndex: UInt64 { UInt64(clamping: UInt128(plan.target.keysIndex) + UInt128(plan.bump)) }
+    var warning: String? { member.start(from: plan.target.counters).warning }
+    private var start: Counters { member.start(from: plan.target.counters).counters }
+    private var revision: UInt64 { start.revision }
+    private var keysIndex: UInt64 { start.keysIndex }
+    private var bump: UInt64 { revision - plan.target.counters.revision }
+    private var marksCompacted: Bool { member.marksCompacted }
     private var discardedEntries: UInt64 { plan.newest.index - plan.target.index }
 
     var table: [(String, String)] {
         let target = plan.target
         let newest = plan.newest
         func bumped(_ old: some BinaryInteger, _ new: UInt64) -> String {
-            plan.bump == 0 ? "\(old) (not bumped)" : "\(old), bumped to \(new)"
+            bump == 0 ? "\(old) (not bumped)" : "\(old), bumped to \(new)"
         }
         let discarded =
             discardedEntries == 0
             ? "nothing that the archive has; writes after its last entry are lost"
-            : "\(discardedEntries) later \(discardedEntries == 1 ? "entry" : "entries"), up to \(newest.label), revision "
+            : "\(count(discardedEntries, "later entry", plural: "later entries")), up to \(newest.label), revision "
                 + "\(newest.revision) and v2 index \(newest.keysIndex)"
         return [
             ("timeline", "\(plan.timeline)"), newest.archiveEndRow,
             ("clients will see", "the keys as of \(target.label)"),
             ("revision", bumped(target.revision, revision)), ("v2 index", bumped(target.keysIndex, keysIndex)),
             ("discarded", discarded), ("v3 watchers", v3Watchers), ("v2 watchers", v2Watchers),
-            ("leases", "those of that point in time return, and expire unless renewed; those granted later are gone"),
+            ("leases", leases),
         ]
+    }
+
+    private var leases: String {
+        (bump == 0 ? "those of that point in time return" : "those of up to a minute end, and the others return")
+            + "; those granted later are gone"
     }
 
     private var v3Watchers: String {
         let old = plan.target.revision
         if marksCompacted { return "get \"compacted\" for revisions before \(revision), and must list again" }
         let later =
-            plan.bump == 0
+            bump == 0
             ? "those that have seen a later one MISS CHANGES until they are restarted"
             : "those that have seen a later one get \"compacted\", and must list again"
-        return "the revisions up to \(old) are kept; \(later)"
+        return "the revisions up to \(old) are kept, back to any earlier restore; \(later)"
     }
 
     private var v2Watchers: String {
         let cleared = "get error 401 (event index cleared), and must read again"
-        return plan.bump == 0
+        return bump == 0
             ? "\(cleared); those beyond index \(keysIndex) MISS CHANGES until they are restarted" : cleared
     }
 
     /// The flags that give another member the same state, even if the archive has grown meanwhile.
     var flagsForOtherMembers: String {
-        "--timeline \(plan.timeline) --to \(plan.target.index) --bump-revision \(plan.bump)"
+        "--timeline \(plan.timeline) --to \(plan.target.index)" + (member.bump.map { " --bump-revision \($0)" } ?? "")
             + (marksCompacted ? " --mark-compacted" : "")
     }
 
     func json(isDryRun: Bool) -> JSONValue {
         [
             "timeline": "\(plan.timeline)", "restoredTo": plan.target, "archiveEnd": plan.newest,
-            "archiveEndAgeSeconds": plan.newest.ageSeconds, "bump": plan.bump, "revision": revision,
+            "archiveEndAgeSeconds": plan.newest.ageSeconds, "bump": bump, "revision": revision,
             "v2Index": keysIndex,
             "discardedEntries": discardedEntries, "dryRun": isDryRun, "markCompacted": marksCompacted,
         ]

@@ -130,7 +130,10 @@ struct SurvivorReport {
                 text:
                     "Stop all members, and make sure that the lost ones stay down. Writes that only they had are lost."),
             Step(
-                text: "Start the best survivor, with its TLS and other usual flags added:",
+                text:
+                    "Make the best survivor a cluster of one. Prefer `etcliteutl replay --to now`, as in "
+                    + "docs/runbooks/lost-quorum.md, which repeats no revision. To keep its IDs and its whole log instead, "
+                    + "start it like this, with its TLS and other usual flags added:",
                 commands: reset + [startCommand(best)]
             ),
             Step(

@@ -43,7 +43,7 @@ struct AccidentQueries {
     }
 
     private var coverage: String {
-        guard scope.view.kind != .backup, let first = search.searched.first, let last = search.searched.last else {
+        guard scope.view.kind.hasHistory, let first = search.searched.first, let last = search.searched.last else {
             return "This source has no history. Select an object to get the command that brings it back."
         }
         return "Searched from \(first.start.text) to \(last.end.text). Later deletions are not listed."
@@ -60,7 +60,7 @@ struct AccidentQueries {
                 "The newest burst may still be going on. Without --until, its command follows it to its end.")
         }
         return warnings
-            + view.excludedPrefixes.map { "The recorder left out the keys that begin with \(SafeText.escaped($0))." }
+            + view.excluded.all.map { "The recorder left out the keys that begin with \(SafeText.escaped($0))." }
     }
 
     private func row(_ burst: Burst) -> JSONValue {

@@ -14,8 +14,6 @@ struct ChangeQueries {
     private static let maxPages = 20
     /// A list also returns after it has folded this many heartbeats of nodes, each of which must be decoded.
     private static let maxFolded = 450
-    /// The most log entries whose changes are read in order to keep the last few.
-    private static let maxSpan: UInt64 = 50_000
 
     let scope: UIScope
 
@@ -44,31 +42,15 @@ struct ChangeQueries {
 
     /// Returns the last changes before the one at `end` and `offset`, newest first. It returns fewer than `limit` only
     /// if there are no more, or if they fill a page.
-    ///
-    /// Changes can only be read forwards, so this reads ever longer ranges of indexes.
     func newestChanges(upTo end: UInt64, offset: Int = .max, limit: Int) throws(HistoryError) -> [Numbered] {
         var found = [Numbered]()
         var bytes = 0
-        var upper = end
-        var span = UInt64(limit)
-        while upper > scope.window.lowerBound, found.count < limit, bytes < Self.limit.bytes {
-            let lower = upper - min(span, upper - scope.window.lowerBound)
-            var kept: ArraySlice<Numbered> = []
-            try scope.changes.visitChanges(of: scope.keys, after: lower, upTo: upper) { change in
-                let number = kept.last.map { $0.change.index == change.index ? $0.offset + 1 : 0 } ?? 0
-                guard change.index < end || number < offset else { return false }
-                kept.append((change, number))
-                bytes += change.bytes
-                while kept.count > 1,
-                    found.count + kept.count > limit || bytes - kept[kept.startIndex].change.bytes >= Self.limit.bytes
-                {
-                    bytes -= kept.removeFirst().change.bytes
-                }
-                return true
-            }
-            found += kept.reversed()
-            upper = lower
-            span = min(span * 4, Self.maxSpan)
+        try scope.changes.visitChangesBackwards(of: scope.keys, after: min(scope.window.lowerBound, end), upTo: end) {
+            change, place in
+            guard change.index < end || place.skip < offset else { return true }
+            found.append((change, place.skip))
+            bytes += change.bytes
+            return found.count < limit && bytes < Self.limit.bytes
         }
         return found
     }
@@ -116,7 +98,8 @@ struct ChangeQueries {
 
     private func row(_ difference: KeyDifference, _ label: String) -> JSONValue {
         let change = difference.last
-        let transition = Transition(from: difference.before, to: difference.after, options: scope.options)
+        let transition = Transition(
+            from: difference.before, to: difference.after, of: change.key, options: scope.options)
         let object: ObjectMetadata? = (difference.after ?? difference.before).flatMap { ObjectMetadata($0.value) }
         let summary: String = (scope.layout == nil ? nil : object?.summary) ?? transition.summary
         let isDirectory = (change.after ?? change.before)?.isDirectory == true

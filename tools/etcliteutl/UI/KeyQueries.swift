@@ -57,7 +57,7 @@ struct KeyQueries {
         guard let state = present ?? removal?.before else {
             return ["facts": "The key does not exist at this point in time."]
         }
-        let display = ValueDisplay(state.value, modRevision: state.modified, options: scope.options)
+        let display = ValueDisplay(state.value, of: scope.name, modRevision: state.modified, options: scope.options)
         let warning = removal.map {
             "Deleted at \(TimeText.seconds($0.time)) by \($0.author). This was its last value."
         }
@@ -73,9 +73,14 @@ struct KeyQueries {
 
     func usage() throws(HistoryError) -> JSONValue {
         let report = try scope.view.usage(
-            of: scope.keys, at: scope.index, PrefixUsage(prefix: scope.name, maxGroups: Self.limit.items))
+            of: scope.keys, at: scope.index, PrefixUsage(prefix: scope.name, maxGroups: Self.limit.items),
+            withOldRevisions: scope.index == scope.view.lastIndex)
         func row(_ item: JSONValue, _ amount: UsageReport.Amount) -> JSONValue {
-            item.adding(["keys": amount.keys, "bytes": amount.bytes, "size": GoFormat.size(amount.bytes)])
+            let old = amount.oldBytes > 0 ? ", and \(GoFormat.size(amount.oldBytes)) in old revisions" : ""
+            return item.adding([
+                "keys": amount.keys, "bytes": Int64(clamping: amount.allBytes),
+                "size": GoFormat.size(amount.bytes) + old,
+            ])
         }
         var groups = report.groups.map {
             row(

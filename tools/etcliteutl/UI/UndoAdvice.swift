@@ -59,7 +59,7 @@ struct UndoAdvice {
         -> Advice?
     {
         let end = entry ?? scope.window.upperBound
-        guard scope.view.kind != .backup, scope.index < end, let name = Self.arguments(naming: object) else {
+        guard scope.view.kind.hasHistory, scope.index < end, let name = Self.arguments(naming: object) else {
             return nil
         }
         let keys = KeySelection(.v3, KeyRange(layout.bytes(object)))
@@ -86,7 +86,7 @@ struct UndoAdvice {
         var subject = object
         var until = scope.view.lastIndex
         var purpose = "To bring it back, if the cluster has lost it"
-        if scope.view.kind != .backup {
+        if scope.view.kind.hasHistory {
             let end = scope.window.upperBound
             until = try isDeleted(object, at: index, layout) ? index : end
             guard try isDeleted(object, at: until, layout) else { return nil }
@@ -106,7 +106,7 @@ struct UndoAdvice {
         var words = ["kube", "undelete"] + name
         // A source may end before the cluster does, so the command names the deletion that the page shows. A backup
         // shows none: the deletion is after its last index.
-        if needsSource && scope.view.kind != .backup || until < scope.view.lastIndex {
+        if needsSource && scope.view.kind.hasHistory || until < scope.view.lastIndex {
             words += ["--until", "\(until)"]
         }
         return (purpose + " (it shows a preview and asks first):", command(words))

@@ -35,18 +35,14 @@ struct CommandLineRunner: Sendable {
             }
             try ByteArguments.check(context.environment)
             let extra = context.extraCommands
-            let v3Commands = V3.CommandTable.commands + extra
             switch try APIChoice(words, extra: extra, environment: context.environment) {
             case .v2: try await dispatch(words, help: HelpText(program: program))
-            case .v3(isExplicit: true):
-                try await V3.Runner(context: context, help: V3.HelpPages(program: program), commands: v3Commands).run(
-                    words)
-            case .v3(isExplicit: false):
-                context.environment = V2Spelling.translated(context.environment)
-                context.isAPIExplicit = false
-                let help = V3.HelpPages(program: program, footer: Self.v2Note)
-                try await V3.Runner(context: context, help: help, commands: v3Commands).run(
-                    V2Spelling.translated(words, extra: extra))
+            case .v3(let isExplicit):
+                if !isExplicit { context.environment = V2Spelling.translated(context.environment) }
+                context.isAPIExplicit = isExplicit
+                let help = V3.HelpPages(program: program, footer: isExplicit ? "" : Self.v2Note)
+                try await V3.Runner(context: context, help: help, commands: V3.CommandTable.commands + extra).run(
+                    isExplicit ? words : V2Spelling.translated(words, extra: extra))
             }
             return 0
         } catch let failure as CommandError {

@@ -5,8 +5,8 @@ import Kubernetes
 import Presentation
 
 /// `etclitectl kube changed`. See docs/kubernetes-undo.md.
-enum ChangedCommand {
-    static let command = Command(
+package enum ChangedCommand {
+    package static let command = Command(
         name: "changed", usage: "Lists what people and pipelines changed, by field and field manager",
         argumentsUsage: "[options]",
         description: """
@@ -16,8 +16,8 @@ enum ChangedCommand {
         examples: ["--since '1h ago'", "-n shop -l app=web"],
         flags: [
             Flag("since", kind: .string(), usage: "list the changes after <when>, instead of all that are retained"),
-            Flag("until", kind: .string(), usage: "list the changes up to <when>"), KubeCommands.selectorFlag,
-            KubeCommands.managerFlag,
+            Flag("until", kind: .string(), usage: "list the changes up to <when>"), KubeFlags.selector,
+            KubeFlags.manager,
         ], action: .v3(run))
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
@@ -25,7 +25,7 @@ enum ChangedCommand {
             0, "kube changed takes no argument; select with --since, -n, -l and --by, or use `kube history`")
         let isJSON = try invocation.printsJSON()
         let console = invocation.console
-        let reader = try await ObjectHistoryReader(invocation)
+        let reader = try await ObjectHistoryReader(invocation, cluster: ClusterSource(invocation))
         let log = try await reader.readEdits()
         let entries = log.entries(command: reader.commandToRevertAnyway)
         for entry in entries { console.line(isJSON ? entry.json.line : entry.lines.joined(separator: "\n")) }
@@ -55,12 +55,12 @@ enum ChangedCommand {
 
 extension ObjectHistoryReader {
     /// The command that selects the same edits, even after later ones.
-    func revertCommand(for objects: [EditedObject], _ more: [String] = []) -> String {
+    package func revertCommand(for objects: [EditedObject], _ more: [String] = []) -> String {
         command("revert", (selection.object?.arguments ?? []) + arguments(selecting: objects, by: managers) + more)
     }
 
     /// The command for edits that are in doubt. It names the object and the managers, which leaves nothing to guess.
-    func commandToRevertAnyway(_ object: EditedObject) -> String {
+    package func commandToRevertAnyway(_ object: EditedObject) -> String {
         command(
             "revert", object.key.arguments + arguments(selecting: [object], by: object.managers), keepingFilters: false)
     }

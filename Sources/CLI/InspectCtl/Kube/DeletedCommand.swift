@@ -7,8 +7,8 @@ import OperatorText
 import Presentation
 
 /// `etclitectl kube deleted`.
-enum DeletedCommand {
-    static let command = Command(
+package enum DeletedCommand {
+    package static let command = Command(
         name: "deleted", usage: "Lists the bursts of deletions, each with the command that undoes it",
         argumentsUsage: "[options]",
         description: """
@@ -19,19 +19,20 @@ enum DeletedCommand {
         flags: [
             Flag("since", kind: .string(), usage: "list the deletions after <when>, instead of all that are retained"),
             Flag("until", kind: .string(), usage: "list the deletions that began up to <when>"),
-            KubeCommands.selectorFlag,
+            KubeFlags.selector,
         ], action: .v3(run))
 
     @Sendable static func run(_ invocation: V3.Invocation) async throws {
         try invocation.requireArguments(0, "kube deleted takes no argument; select with --since, -n and -l")
         let isJSON = try invocation.printsJSON()
         let console = invocation.console
-        let reader = try await ObjectHistoryReader(invocation)
+        let reader = try await ObjectHistoryReader(invocation, cluster: ClusterSource(invocation))
         try await reader.read()
         let deletions = reader.log.deletions()
         let bursts = reader.selection.bursts(in: deletions)
         for burst in bursts {
-            let command = reader.undeleteCommand(
+            let command = reader.command(
+                "undelete",
                 burst.arguments + (reader.selection.followsBurst && burst.deletions.areRecent ? ["--follow"] : []))
             if isJSON {
                 console.line(burst.json(command: command).line)
@@ -57,15 +58,14 @@ enum DeletedCommand {
     }
 
     /// For another store or prefix, "no deletions" would read as "nothing was lost".
-    static func requireKubernetes(in reader: ObjectHistoryReader) async throws {
+    package static func requireKubernetes(in reader: ObjectHistoryReader) async throws {
         let namespaces = KeySelection(
             .v3, prefix: ObjectKey(resource: "namespaces", name: "").bytes(prefix: reader.prefix))
-        var page = reader.files.flatMap { try? $0.page(of: namespaces, at: $0.now.index, limit: 1) }
-        if let live = reader.history as? HistoryClient {
-            if await live.allWindows().isEmpty { throw live.notRetained() }
-            page = try? await TargetCluster(live.connection).page(of: namespaces, limit: 1)
+        let history = reader.history
+        if await history.allWindows().isEmpty { try history.requireUsableHistory(hasFoundChanges: false) }
+        guard (try? await history.listing(of: namespaces, at: history.now.index).nextKeys())?.isEmpty == true else {
+            return
         }
-        guard page?.found.isEmpty == true else { return }
         throw CommandError(
             v3:
                 "there is no Kubernetes namespace below \(SafeText.printable(reader.prefix)); check --endpoints, --source and --etcd-prefix"
@@ -75,5 +75,5 @@ enum DeletedCommand {
 
 extension [Deletion] {
     /// Whether the last removal is so recent that more may follow.
-    var areRecent: Bool { contains { $0.mayBeRunning(at: Int64(Date().timeIntervalSince1970 * 1e9)) } }
+    package var areRecent: Bool { contains { $0.mayBeRunning(at: Int64(Date().timeIntervalSince1970 * 1e9)) } }
 }

@@ -5,17 +5,16 @@ import Kubernetes
 import MVCC
 import OperatorText
 import Presentation
-import Recovery
 
 /// `etclitectl kube get` and `kube history`. See "The past of an object" in docs/kubernetes-undo.md.
-enum ObjectCommands {
+package enum ObjectCommands {
     private static let displayFlags = [
         Flag("show-secrets", kind: .bool, usage: "show the data of Secrets"),
         Flag("show-managed-fields", kind: .bool, usage: "show metadata.managedFields"),
     ]
     private static let spellingHint = "check the name and --namespace, and give a custom kind as PLURAL.GROUP"
 
-    static let get = Command(
+    package static let get = Command(
         name: "get", usage: "Prints an object as it was at a point in time", argumentsUsage: "[options] <kind> <name>",
         description: """
             Prints YAML, or with -w json JSON, that kubectl can apply. kubectl's -o works too.
@@ -28,7 +27,7 @@ enum ObjectCommands {
             Flag("full", kind: .bool, usage: "keep the status, the owners, and the metadata that the server sets"),
         ] + displayFlags, printsYAML: true, action: .v3(printObject))
 
-    static let history = Command(
+    package static let history = Command(
         name: "history", usage: "Shows the changes of an object, by field", argumentsUsage: "[options] <kind> <name>",
         description: """
             Prints the changes oldest first. With -w json, one object per line.
@@ -83,37 +82,23 @@ enum ObjectCommands {
     private static func read(_ invocation: V3.Invocation, at moment: Moment?) async throws -> (
         key: [UInt8], state: KeyState?, present: KeyState?
     ) {
-        let prefix = invocation.flags.string("etcd-prefix")
-        if let files = try invocation.fileHistory(scope: moment == nil ? .everything : .keys(at: moment)) {
-            let key = try await invocation.objectKey(history: files, cluster: nil).bytes(prefix: prefix)
-            let position = try files.position(at: moment ?? .latest)
-            invocation.console.errorLine("As of \(position.text) of the source.")
-            let state = try files.page(of: KeySelection(.v3, KeyRange(key)), at: position.index).found.first?.state
-            guard state == nil, moment == nil else { return (key, state, nil) }
-            return (key, try await deletedState(of: key, in: files, invocation.console), nil)
-        }
-        let cluster = try await TargetCluster(invocation)
-        var history: HistoryClient?
-        // etcd has no history, and can still show a present object.
-        do { history = try await HistoryClient(cluster.connection, space: .v3, console: invocation.console) } catch
-            where moment == nil
-        {}
-        let key = try await invocation.objectKey(history: history, cluster: cluster).bytes(prefix: prefix)
-        let present = try await cluster.states(of: [key])[key]
-        guard let history, moment != nil || present == nil else { return (key, present, present) }
-        guard let moment else {
+        let source = try invocation.source(orElse: ClusterSource(invocation))
+        // etcd and a backup have no history, and can still show an object.
+        let history = try? await source.history(in: .v3, from: moment, to: moment, leadingTo: nil)
+        let key = try await invocation.objectKey(history: history, or: source, at: moment).bytes(
+            prefix: invocation.flags.string("etcd-prefix"))
+        let selection = KeySelection(.v3, KeyRange(key))
+        let listing = try await source.listing(of: selection, at: moment)
+        if let position = listing.position { invocation.console.errorLine("As of \(position.text) of the source.") }
+        let state = try await listing.nextKeys().first?.state
+        if state == nil, moment == nil, let history {
             try await history.refresh()
             return (key, try await deletedState(of: key, in: history, invocation.console), nil)
         }
-        let index = try await history.position(at: moment).index
-        // `index` is not after the read, and the history now reaches past the read. Without a change in between, the
-        // states are equal.
-        try await history.refresh()
-        let end = await history.allWindows().first { $0.contains(index) }?.end.index ?? history.now.index
-        let later = try await history.differences(of: KeySelection(.v3, KeyRange(key)), after: index, upTo: end)
-        if let difference = later.differences.first { return (key, difference.before, present) }
-        try await history.require(after: index, upTo: history.now.index)
-        return (key, present, present)
+        guard source.traits.isLive else { return (key, state, nil) }
+        return (
+            key, state, moment == nil ? state : try await source.listing(of: selection, at: nil).nextKeys().first?.state
+        )
     }
 
     /// Reads only the last window, because a gap may hide a later object of this name.
@@ -141,15 +126,9 @@ enum ObjectCommands {
         let console = invocation.console
         let since = try invocation.moment("since")
         let until = try invocation.moment("until")
-        let files = try invocation.fileHistory(scope: .changes(from: since, to: until))
-        guard files?.isBackup != true else {
-            throw CommandError(
-                v3: "a backup has no history; use `kube get`, or a data directory or an archive as --source")
-        }
-        let cluster = files == nil ? try await TargetCluster(invocation) : nil
-        let history: any HistorySource =
-            if let files { files } else { try await invocation.historySource(target: cluster) }
-        let key = try await invocation.objectKey(history: history, cluster: cluster).bytes(
+        let history = try await invocation.source(orElse: ClusterSource(invocation)).history(
+            in: .v3, from: since, to: until, leadingTo: nil)
+        let key = try await invocation.objectKey(history: history, or: nil).bytes(
             prefix: invocation.flags.string("etcd-prefix"))
         let (start, isExact) = try await history.retainedIndex(since: since)
         let end = if let until { try await history.index(until: until) } else { history.now.index }
@@ -160,15 +139,10 @@ enum ObjectCommands {
         let showsStatus = invocation.flags.bool("show-status")
         var count = 0
         var hiddenCount = 0
-        for window in windows where window.end.index > start && window.start.index < end {
-            try await history.visitChanges(
-                of: selection, after: max(start, window.start.index), upTo: min(end, window.end.index)
-            ) { change in
-                let text =
-                    isJSON ? change.objectJSON(options).line : change.objectText(options, showsStatus: showsStatus)
-                if let text { console.line(text) } else { hiddenCount += 1 }
-                count += 1
-            }
+        try await history.visitRetainedChanges(of: selection, after: start, upTo: end) { change in
+            let text = isJSON ? change.objectJSON(options).line : change.objectText(options, showsStatus: showsStatus)
+            if let text { console.line(text) } else { hiddenCount += 1 }
+            count += 1
         }
         if hiddenCount > 0 {
             console.errorLine(
@@ -180,8 +154,7 @@ enum ObjectCommands {
             console.errorLine("The retained history is \(windows.text).")
         }
         guard count == 0 else { return }
-        let present = try await cluster?.page(of: selection) ?? (try? files?.page(of: selection, at: end))
-        guard present?.found.isEmpty != true else {
+        guard (try? await history.listing(of: selection, at: end).nextKeys())?.isEmpty != true else {
             throw CommandError(v3: "\(KeyFormat.format(key)) neither exists nor changed in that time; \(spellingHint)")
         }
         console.errorLine("No changes of \(KeyFormat.format(key)).")

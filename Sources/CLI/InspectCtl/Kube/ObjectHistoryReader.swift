@@ -8,25 +8,26 @@ import ProcessSupport
 import Recovery
 
 /// Reads the deletions or edits that the flags of a `kube` command select, and knows what the history lacks.
-final class ObjectHistoryReader {
+package final class ObjectHistoryReader {
     /// The changes after `start` and up to the revision `end` are not in the history.
-    typealias Gap = (start: HistoryPosition, end: Int64)
+    package typealias Gap = (start: HistoryPosition, end: Int64)
 
-    let history: any HistorySource
-    let files: FileHistory?
-    var selection = DeletionSelection()
-    private(set) var log: DeletionLog
+    package let history: any HistorySource
+    package let source: any Source
+    package var selection = DeletionSelection()
+    package private(set) var log: DeletionLog
     /// The last window ends where the reading has got to.
     private var windows: [RetainedWindow] = []
-    private(set) var isStartRetained = true
+    package private(set) var isStartRetained = true
     private var searchStart: HistoryPosition?
     private let invocation: V3.Invocation
 
-    var prefix: String { log.prefix }
+    package var traits: SourceTraits { source.traits }
+    package var prefix: String { log.prefix }
     /// The field managers of `--by`.
-    var managers: [String] { invocation.flags.list("by") }
+    package var managers: [String] { invocation.flags.list("by") }
 
-    init(_ invocation: V3.Invocation, target: TargetCluster? = nil) async throws {
+    package init(_ invocation: V3.Invocation, cluster: ClusterSource) async throws {
         let flags = invocation.flags
         if flags.given.contains("selector") {
             guard let labels = LabelSelector(flags.string("selector")) else {
@@ -37,14 +38,14 @@ final class ObjectHistoryReader {
         selection.namespace = flags.string("namespace")
         self.invocation = invocation
         log = DeletionLog(prefix: flags.string("etcd-prefix"))
-        history = try await invocation.historySource(since: invocation.moment("since"), target: target)
-        files = history as? FileHistory ?? (history as? BackupHistory)?.backup
+        source = try invocation.source(orElse: cluster)
+        history = try await source.history(in: .v3, from: invocation.moment("since"), to: nil, leadingTo: cluster)
     }
 
     /// Gives a recorder some time to reach this revision.
-    func catchUp(with revision: Int64) async throws {
-        guard let files, files.isDirectory else { return }
-        for _ in 0..<(files.isRunning ? 20 : 2) where history.now.revision < revision {
+    package func catchUp(with revision: Int64) async throws {
+        guard !traits.isLive, traits.grows else { return }
+        for _ in 0..<(traits.isRunning ? 20 : 2) where history.now.revision < revision {
             ProgressPrinter.report("waiting for the recorder")
             try await Task.sleep(for: .milliseconds(500))
             try await history.refresh()
@@ -52,8 +53,7 @@ final class ObjectHistoryReader {
     }
 
     /// Resolves `--since` and `--until`, and reads the history from a little before the selection to its end.
-    func read() async throws {
-        windows = await history.allWindows()
+    package func read() async throws {
         try await resolveMoments()
         for window in windows.dropLast() { log.addGap(after: window.end.index) }
         var start = selection.after
@@ -71,13 +71,12 @@ final class ObjectHistoryReader {
     }
 
     /// Resolves `--since` and `--until`, and reads the edits between them.
-    func readEdits() async throws -> EditLog {
-        guard files?.isBackup != true else {
+    package func readEdits() async throws -> EditLog {
+        guard traits.hasHistory else {
             throw CommandError(
                 v3: "a backup has no history; use `kube get`, or a data directory or an archive as --source")
         }
         defer { history.pause() }
-        windows = await history.allWindows()
         try await resolveMoments()
         var keys = log.lastingKeys(for: selection)
         if let object = selection.object {
@@ -93,7 +92,7 @@ final class ObjectHistoryReader {
     }
 
     /// Reads the deletions around the edits: a pipeline may prune an object before its edit, or long after `--until`.
-    func readReferenceCheck() async throws -> ReferenceCheck {
+    package func readReferenceCheck() async throws -> ReferenceCheck {
         defer { history.pause() }
         var check = ReferenceCheck(prefix: prefix)
         try await visit(log.lastingKeys(for: selection), after: await contextStart(before: selection.after)) {
@@ -103,11 +102,10 @@ final class ObjectHistoryReader {
     }
 
     private func resolveMoments() async throws {
+        windows = await history.allWindows()
         let since = try invocation.moment("since")
-        guard since.map(history.isInFuture) != true else {
-            throw CommandError(v3: "--since is in the future; check its date and time zone")
-        }
-        if case .time = since, files?.isBackup == true {
+        try history.requirePast(since, flag: "since")
+        if case .time = since, !traits.hasHistory {
             throw CommandError(
                 v3: "a backup has no times; run `kube deleted` without --since, and then the command that it prints")
         }
@@ -150,7 +148,7 @@ final class ObjectHistoryReader {
     }
 
     /// Returns nil if nothing is selected.
-    func accident(continuing earlier: Accident? = nil) async throws -> Accident? {
+    package func accident(continuing earlier: Accident? = nil) async throws -> Accident? {
         defer { history.pause() }
         guard var accident = Accident(log, selection: selection) else { return nil }
         for change in earlier?.changes ?? [] { accident.add(change) }
@@ -161,7 +159,7 @@ final class ObjectHistoryReader {
     }
 
     /// Reads on to the present. After a failure nothing has changed, so `gaps` has what was not read.
-    func follow(_ accident: Accident) async -> Accident {
+    package func follow(_ accident: Accident) async -> Accident {
         defer { history.pause() }
         let saved = (log, windows)
         do {
@@ -177,7 +175,7 @@ final class ObjectHistoryReader {
     }
 
     /// Takes the accident from the changes that an earlier run has saved, instead of the history.
-    func accident(from changes: [KeyChange], after start: UInt64, upTo end: UInt64) -> Accident? {
+    package func accident(from changes: [KeyChange], after start: UInt64, upTo end: UInt64) -> Accident? {
         log = DeletionLog(prefix: prefix)
         windows = []
         selection.after = start
@@ -191,14 +189,14 @@ final class ObjectHistoryReader {
     // MARK: The extent of the search
 
     /// Whether `--until` names a point of the history, and not a time after its end.
-    var isEndPinned: Bool {
+    package var isEndPinned: Bool {
         guard let until = try? invocation.moment("until") else { return false }
         if case .time = until { return selection.upTo < windows.last?.end.index ?? 0 }
         return true
     }
 
     /// The gaps after `--since`, including the one between the end of the history and this revision of the cluster.
-    func gaps(upTo revision: Int64) -> [Gap] {
+    package func gaps(upTo revision: Int64) -> [Gap] {
         let ends = windows.dropFirst().map(\.start.revision) + [revision]
         return zip(windows.map(\.end), ends).map { Gap($0, $1) }.filter {
             $0.start.revision < $0.end && $0.start.index >= selection.after
@@ -206,39 +204,33 @@ final class ObjectHistoryReader {
     }
 
     /// Says what was searched, and where that ends.
-    var coverage: String {
-        if let files, files.isBackup {
-            return "Compared the cluster with the backup of \(files.now.text), which knows of no later change."
+    package var coverage: String {
+        if !traits.hasHistory, let backup = windows.first?.start {
+            return "Compared the cluster with the backup of \(backup.text), which knows of no later change."
         }
         var searched = windows.filter { $0.end.index >= selection.after }
         if let searchStart, !searched.isEmpty { searched[0].start = searchStart }
-        let name = files.map { SafeText.printable($0.path) } ?? "the cluster's history"
+        let name = traits.path.map { SafeText.printable($0) } ?? "the cluster's history"
         var sentences = [
             searched.isEmpty ? "There is no history in \(name)." : "Searched \(name) from \(searched.text)."
         ]
         if !isStartRetained { sentences.append("The history does not reach back to --since.") }
-        if let files {
+        if !traits.isLive {
             sentences.append(
-                files.isRunning ? "Later changes are not recorded yet." : "It ends there, so later changes are unknown."
+                traits.isRunning
+                    ? "Later changes are not recorded yet." : "It ends there, so later changes are unknown."
             )
         }
         if history.isFiltered { sentences.append("Objects that you may not read are left out.") }
         return sentences.joined(separator: " ")
     }
 
-    func undeleteCommand(_ arguments: [String], keepingFilters: Bool = true) -> String {
-        command("undelete", arguments, keepingFilters: keepingFilters)
-    }
-
     /// Returns a command of `etclitectl kube` with these arguments, and with the flags that lead to the same history.
-    func command(_ verb: String, _ arguments: [String], keepingFilters: Bool = true) -> String {
+    package func command(_ verb: String, _ arguments: [String], keepingFilters: Bool = true) -> String {
         let flags = invocation.flags
         let filters = keepingFilters && selection.object == nil ? ["namespace", "selector"] : []
-        var words = ["etclitectl", "kube", verb] + arguments
-        for name in filters + ["source", "archive-remote", "timeline", "etcd-prefix", "cacert", "cert", "key"]
-        where flags.given.contains(name) {
-            words += ["--" + name, flags.string(name)]
-        }
+        var words = ["etclitectl", "kube", verb] + arguments + invocation.arguments(repeating: filters)
+        words += invocation.sourceArguments + invocation.arguments(repeating: ["cacert", "cert", "key"])
         if flags.given.contains("endpoints") {
             words += ["--endpoints", flags.list("endpoints").joined(separator: ",")]
         }

@@ -25,12 +25,6 @@ struct ArchiveReading {
     }
     /// The metric follows what the member has delivered, and a listing may show that some of it is gone or out of reach.
     var isRestorable: Bool { self["restorable"] == 1 && ![.empty, .gap, .coldStorage].contains(outlook) }
-    /// Whether the member knows that the archive has its own history. A command gets only the files that a directory has
-    /// accepted, if there is one.
-    var isChecked: Bool {
-        outlook != nil
-            || destination == "command" && member.archives.contains { $0.destination == "dir" && $0.isChecked }
-    }
     /// False during the first interval of a new archive.
     var hasEntries: Bool { self["newest_index"] ?? 0 > 0 }
 
@@ -41,22 +35,16 @@ struct ArchiveReading {
         } else if self["failures_total"] ?? 0 > 0, !hasEntries {
             found.append(Problem(.archiveFailing, "\(flag) of \(name) has only failed so far; its log says why"))
         }
-        if outlook == .noLatestTimeline {
-            found.append(
-                Problem(
-                    .archiveConflict,
-                    "\(flag) has another timeline with writes that this cluster lacks, as after an accidental empty start, or of a copy"
-                ))
-        } else if outlook == .otherTimeline {
-            found.append(
-                Problem(.archiveConflict, "a restore from \(flag) would give another state than this cluster's"))
-        } else if outlook == .disputed {
-            found.append(
-                Problem(
-                    .archiveConflict,
-                    "\(flag) has writes that a running cluster has given up, or those of a copy, so a restore would ask"
-                ))
-        }
+        let conflict: String? =
+            switch outlook {
+            case .noLatestTimeline:
+                "\(flag) has another timeline with writes that this cluster lacks, as after an accidental empty start, or of a copy"
+            case .otherTimeline: "a restore from \(flag) would give another state than this cluster's"
+            case .disputed:
+                "\(flag) has writes that a running cluster has given up, or those of a copy, so a restore would ask"
+            default: nil
+            }
+        if let conflict { found.append(Problem(.archiveConflict, conflict)) }
         let interval = self["interval_seconds"] ?? 0
         if lag > max(Problem.Limit.archiveLagSeconds, Problem.Limit.archiveLagIntervals * interval) {
             found.append(Problem(.archiveBehind, "\(flag) of \(name) is \(lag.timeText) behind"))

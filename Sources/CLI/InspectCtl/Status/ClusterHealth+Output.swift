@@ -5,7 +5,6 @@ import Presentation
 extension ClusterHealth {
     /// Such as "Healthy: 3 of 3 members; can lose 1".
     var headline: String {
-        func counted(_ count: Int, _ noun: String) -> String { "\(count) \(noun)\(count == 1 ? "" : "s")" }
         let learners = members.count(where: \.isLearner)
         let total = counted(members.count, "member") + (learners > 0 ? ", with \(counted(learners, "learner"))" : "")
         let none = hasStartingMember ? "no member serves yet" : "no member has answered"

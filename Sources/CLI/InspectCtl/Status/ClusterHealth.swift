@@ -80,8 +80,8 @@ struct ClusterHealth {
         }
         if isCommandUnchecked {
             unseen.append(
-                "whether --archive-command has this cluster's history, since an old volume may have been put back at a "
-                    + "restart; add --archive-dir or use --archive-remote, which the members check")
+                "whether --archive-command has this cluster's history, since the members cannot list what it has stored; "
+                    + "add --archive-dir or use --archive-remote, which they check")
         } else if problems.isEmpty, awaitsCheck, !awaitsListing {
             unseen.append("whether the archive has this cluster's history, which no member has checked yet; try again")
         }
@@ -185,11 +185,9 @@ struct ClusterHealth {
         return archives.filter { $0.isRestorable && !spoiled.contains($0.destination) }
     }
 
-    /// The restorable archives that are known to have this cluster's history. A member that has joined cannot tell that of
-    /// a command, so there all members must know it.
+    /// The restorable archives in which a listing has shown this cluster's history. That of a command never does.
     private var checkedArchives: [ArchiveReading] {
-        let isCommandChecked: Bool = archives.allSatisfy { $0.destination != "command" || $0.isChecked }
-        return restorableArchives.filter { $0.isChecked && ($0.destination != "command" || isCommandChecked) }
+        restorableArchives.filter { $0.outlook != nil && $0.destination != "command" }
     }
 
     /// True until a listing has shown that the archive has this cluster's history.

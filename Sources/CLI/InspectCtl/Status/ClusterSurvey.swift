@@ -144,7 +144,7 @@ struct ClusterSurvey: Sendable {
 
     private func get(_ path: String, at endpoint: V3.Endpoint) async throws -> HTTPClientResponse {
         let request = HTTPClientRequest(
-            method: "GET", url: InspectClient.url(path, at: endpoint), headers: ["User-Agent": "etclitectl"],
+            method: "GET", url: endpoint.url(of: path), headers: ["User-Agent": "etclitectl"],
             deadlines: HTTPClientDeadlines(connect: roundTimeout, total: roundTimeout))
         return try await client.http.response(to: request, maxBodyBytes: Self.maxPageBytes)
     }

@@ -119,11 +119,7 @@ struct ObjectSettings {
     }
 
     /// The data of a Secret is hidden in the result.
-    func changes(from old: ObjectSettings) -> [FieldChange] {
-        var changes: [FieldChange] = []
-        FieldChange.compare(old.side, side, into: &changes)
-        return changes
-    }
+    func changes(from old: ObjectSettings) -> [FieldChange] { FieldChange.between(old.side, side) }
 
     private var side: FieldChange.Side {
         FieldChange.Side(actual: tree, shown: metadata.isSecret ? SecretRedaction.redact(tree) : tree)

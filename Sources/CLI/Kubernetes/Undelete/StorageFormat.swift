@@ -6,19 +6,38 @@ enum StorageFormat: Hashable, Sendable {
     case plain
     /// An alpha or beta version of a built-in kind, which a later Kubernetes may lack.
     case prerelease(apiVersion: String, kind: String)
-    case cbor
+    /// CBOR, or compressed in a way that this release cannot undo.
+    case opaque
     case encrypted(provider: String)
     case malformed
 
+    /// The versions, or single kinds of one, that kube-apiserver has once stored, and no longer serves.
+    private static let removed: Set<String> = [
+        "apps/v1beta1", "apps/v1beta2", "auditregistration.k8s.io/v1alpha1", "autoscaling/v2beta1",
+        "autoscaling/v2beta2", "batch/v2alpha1",
+        "coordination.k8s.io/v1alpha1", "discovery.k8s.io/v1alpha1", "extensions/v1beta1",
+        "flowcontrol.apiserver.k8s.io/v1alpha1",
+        "networking.k8s.io/v1alpha1", "resource.k8s.io/v1alpha1", "resource.k8s.io/v1alpha2",
+        "settings.k8s.io/v1alpha1",
+        "admissionregistration.k8s.io/v1alpha1 InitializerConfiguration", "policy/v1beta1 PodSecurityPolicy",
+        "resource.k8s.io/v1alpha3 DeviceClass", "resource.k8s.io/v1alpha3 PodSchedulingContext",
+        "resource.k8s.io/v1alpha3 ResourceClaim",
+        "resource.k8s.io/v1alpha3 ResourceClaimTemplate", "resource.k8s.io/v1alpha3 ResourceSlice",
+    ]
+
     init(_ node: ObjectNode, value: [UInt8]) {
-        var reader = JSONReader(value)
+        func isJSON(_ text: [UInt8]) -> Bool {
+            var reader = JSONReader(text)
+            return (try? reader.skipValue()) != nil
+        }
+        let isOpaque: Bool =
+            StoredValue.isCBOR(value) || CompressedValue.isIntact(value) && CompressedValue.unwrap(value) == nil
         self =
             switch StoredValue(value) {
             case .encrypted(let provider): .encrypted(provider: String(decoding: provider, as: UTF8.self))
             case .protobuf(_, _, let body): ProtobufMessage(body) == nil ? .malformed : Self.format(ofWellFormed: node)
-            case .json: (try? reader.skipValue()) == nil ? .malformed : Self.format(ofWellFormed: node)
-            // The tag "self-described CBOR" of RFC 8949 §3.4.6.
-            case nil: value.starts(with: [0xd9, 0xd9, 0xf7]) ? .cbor : .malformed
+            case .json(let text): isJSON(text) ? Self.format(ofWellFormed: node) : .malformed
+            case nil: isOpaque ? .opaque : .malformed
             }
     }
 
@@ -44,7 +63,7 @@ enum StorageFormat: Hashable, Sendable {
         case .encrypted(let provider) where isAbandoned:
             return "no object of its kind is encrypted with \(provider) any more"
         case .prerelease(let apiVersion, let kind)
-        where isAbandoned || APITypes.fields(apiVersion: apiVersion, kind: kind).count == 1:
+        where isAbandoned || Self.removed.contains(apiVersion) || Self.removed.contains("\(apiVersion) \(kind)"):
             return "no object is stored as \(apiVersion) any more"
         default:
             return isAbandoned && present.keys.allSatisfy(\.isEncrypted)

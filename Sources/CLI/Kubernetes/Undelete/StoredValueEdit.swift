@@ -1,7 +1,7 @@
 import GoCompat
 
 /// The edits that an undelete makes to a stored object. They keep all other fields, and return nil for an unreadable
-/// value.
+/// value. The result is not compressed, which kube-apiserver reads under any configuration.
 enum StoredValueEdit {
     /// The field numbers of `raw` in the envelope, of `metadata` in the object, and of `ownerReferences` in that.
     private static let raw = 2
@@ -18,7 +18,9 @@ enum StoredValueEdit {
             let references = ObjectDecoder.decode(source)?.member("metadata", "ownerReferences")
             return editJSON(value, member: "metadata") { $0?.setting("ownerReferences", to: references) }
         }
-        let references = ProtobufMessage(source.dropFirst(4))?.message(raw)?.message(metadata)?.repeated(owners) ?? []
+        let references =
+            ProtobufMessage((CompressedValue.unwrap(source) ?? []).dropFirst(4))?.message(raw)?.message(metadata)?
+            .repeated(owners) ?? []
         return editProtobuf(value, field: metadata) { ProtobufMessage.replacing(owners, in: $0, with: references) }
     }
 
@@ -40,7 +42,7 @@ enum StoredValueEdit {
 
     private static func editProtobuf(_ value: [UInt8], field: Int, _ edit: (ArraySlice<UInt8>) -> [UInt8]?) -> [UInt8]?
     {
-        guard case .protobuf(_, _, let body) = StoredValue(value),
+        guard let value = CompressedValue.unwrap(value), case .protobuf(_, _, let body) = StoredValue(value),
             let new = ProtobufMessage(body)?.bytes(field).flatMap(edit),
             let object = ProtobufMessage.replacing(field, in: body, with: [new[...]]),
             let envelope = ProtobufMessage.replacing(raw, in: value.dropFirst(4), with: [object[...]])

@@ -14,9 +14,9 @@ package struct ReplicaConfiguration: Sendable {
     /// `--force-new-cluster`: turns an existing data directory into a single-member cluster.
     package var forcesNewCluster = false
     package var program = MemberProgram(etcdVersion: "3.4.23")
-    /// The number of members that a new cluster must have before it finalizes itself. Under `--auto-join`, one member
-    /// bootstraps alone, and the others that are listed may run the previous release.
-    package var listedMembers: Int = 1
+    /// The time without an entry after which a leader commits an empty one, so that its archive shows that it is still fed;
+    /// nil for never.
+    package var idleEntryNanoseconds: Int64?
     /// `--strict-reconfig-check`.
     package var isStrict = true
     /// `--max-learners`. The leader's value decides.

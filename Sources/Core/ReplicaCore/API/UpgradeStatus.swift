@@ -18,6 +18,12 @@ package struct UpgradeStatus: Sendable {
     /// The newest format that any member supports.
     package var target: Int { members.compactMap { $0.program?.latestFormat }.reduce(format, max) }
 
+    /// Whether the cluster changes to format 2 without an operator. Each member can then still go back one release.
+    package var finalizesItself: Bool {
+        members.allSatisfy { $0.program?.isRelease(atLeast: (1, 5)) == true }
+            && obstacles(to: FormatVersion.second).isEmpty
+    }
+
     /// The reasons why the cluster must not change to that format now.
     package func obstacles(to target: Int) -> [String] {
         guard target > format else { return [] }

@@ -19,13 +19,13 @@ struct ClusterMembership {
         }
     }
     /// Ordered by ID. Cached because every view for the connection loops has them.
-    private var appliedRecords: [MemberRecord]
+    private(set) var appliedRecords: [MemberRecord]
     /// The alarms of all members. Cached because every v3 write checks them.
     private(set) var alarms: [MemberAlarm]
     /// Whether this member is a learner. Cached because every v3 call checks it.
     private(set) var isLearner: Bool
     /// The peer URLs of members whose addition is appended but not applied, or that this member learned when it joined.
-    private var pendingAdditions: [MemberID: [String]]
+    private(set) var pendingAdditions: [MemberID: [String]]
     /// The peer URLs of updates that were in the log but not applied at startup. They may be correct, so both old and
     /// new URLs are tried.
     private var pendingPeerURLs: [MemberID: [String]]
@@ -99,7 +99,6 @@ struct ClusterMembership {
     ///
     /// - Parameter raftConfiguration: The configuration that Raft currently uses.
     func records(raftConfiguration: Configuration) -> [MemberRecord] {
-        guard !pendingAdditions.isEmpty else { return appliedRecords }
         var records = appliedRecords
         // A new member that the cluster needs for its quorum must find itself in this list in order to join.
         for member in pendingMembers(raftConfiguration: raftConfiguration) {

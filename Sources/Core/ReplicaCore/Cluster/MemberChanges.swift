@@ -88,6 +88,11 @@ package final class MemberChanges: ReplicaComponent {
 
     // MARK: Checks
 
+    /// Whether this member leads, and that one has acknowledged entries in this term.
+    package func hasAcknowledged(_ member: UInt64) -> Bool {
+        raft.isLeading && raft.machine.core.matched(of: [MemberID(member)])[MemberID(member)]?.value ?? 0 > 0
+    }
+
     /// Whether a learner may be promoted: a voter that lags far behind could stall a cluster that needs its
     /// acknowledgement. Only the leader knows the lag; other members check whether the learner has started.
     private func hasCaughtUp(_ learner: Member) -> Bool {

@@ -19,7 +19,10 @@ package final class Membership: ReplicaComponent {
     }
 
     /// All members, ordered by ID.
-    package var records: [MemberRecord] { state.records(raftConfiguration: raft.configuration) }
+    package var records: [MemberRecord] {
+        // The call copies all of `state`.
+        state.pendingAdditions.isEmpty ? state.appliedRecords : state.records(raftConfiguration: raft.configuration)
+    }
     package var isLearner: Bool { state.isLearner }
 
     var upgradeStatus: UpgradeStatus {

@@ -17,7 +17,9 @@ package final class Quarantine: ReplicaComponent {
 
     package var isActive: Bool { disk.isQuarantined }
     /// The members known to be quarantined, including this one.
-    package var members: [UInt64] { raft.machine.comparison.quarantined(in: raft.configuration).map(\.value) }
+    package var members: [UInt64] {
+        raft.machine.hasQuarantine ? raft.machine.comparison.quarantined(in: raft.configuration).map(\.value) : []
+    }
 
     /// Starts a round of the comparison.
     func requestDigests() {

@@ -10,7 +10,8 @@ final class Startup: ReplicaComponent {
     private let membership: Membership
     private let proposals: Proposals
     private let reads: Reads
-    private var newFormat: NewClusterFormat
+    /// The time from which the last proposal of a format counts as lost.
+    private var nextFormatProposal: MonotonicTime = .min
     /// The way of a sole member's finalizing entry into `tree.db`; nil before and after.
     private var formatProgress: FormatProgress?
 
@@ -21,10 +22,7 @@ final class Startup: ReplicaComponent {
     /// Called once, when clients may be served.
     private var onPublished: (() -> Void)?
 
-    init(
-        _ context: ReplicaContext, _ membership: Membership, _ proposals: Proposals, _ reads: Reads, isNewCluster: Bool
-    ) {
-        newFormat = NewClusterFormat(isNewCluster: isNewCluster, listedMembers: context.configuration.listedMembers)
+    init(_ context: ReplicaContext, _ membership: Membership, _ proposals: Proposals, _ reads: Reads) {
         self.context = context
         self.membership = membership
         self.proposals = proposals
@@ -70,18 +68,15 @@ final class Startup: ReplicaComponent {
         decideClusterVersion()
     }
 
-    /// Proposes the format of a new cluster, and on the leader a new cluster version, if they are due. The format comes
-    /// first, because clients are admitted after the version.
+    /// On the leader, proposes format 2 and a new cluster version, if they are due. The format comes first, because clients
+    /// are admitted after the version.
     func decideClusterVersion() {
-        guard hasCaughtUp, !disk.isStopping else { return }
-        let isPossible: Bool = mayFinalize && proposals.adminRejection == nil
-        if newFormat.shouldPropose(
-            isPossible: isPossible, isLeading: raft.isLeading, at: timers.monotonic, timeout: context.requestTimeout)
-        {
+        guard hasCaughtUp, !disk.isStopping, raft.isLeading else { return }
+        if mayFinalize, timers.monotonic >= nextFormatProposal {
+            nextFormatProposal = timers.monotonic + context.requestTimeout
             propose(.format(FormatVersion.second))
             if raft.isSingleVoter, onPublished != nil { formatProgress = .proposed }
         }
-        guard raft.isLeading else { return }
         let since = raft.leaderTracker.sinceMonotonic
         let now = timers.monotonic
         let connected = network.connections.keys
@@ -91,7 +86,10 @@ final class Startup: ReplicaComponent {
         propose(.clusterVersion(version.text))
     }
 
-    private var mayFinalize: Bool { newFormat.isPossible(membership.upgradeStatus, format: membership.state.format) }
+    private var mayFinalize: Bool {
+        membership.state.format < FormatVersion.second && proposals.adminRejection == nil
+            && membership.upgradeStatus.finalizesItself
+    }
 
     private func propose(_ change: MembershipChange) {
         proposals.addToBatch(MembershipCodec.encode(change, time: clock.now, request: proposals.newRequest()))
@@ -127,7 +125,7 @@ final class Startup: ReplicaComponent {
         return true
     }
 
-    /// A sole member of a new cluster serves only once its views have format 2, unless its disk is full or hangs.
+    /// A sole member serves only once its views have format 2, unless its disk is full or hangs.
     private var awaitsFormat: Bool {
         let isFlushing: Bool = formatProgress == .flushing && nanosecondsSinceLeaderChange < Self.flushWaitNanoseconds
         return raft.isSingleVoter && (mayFinalize || isFlushing) && proposals.adminRejection == nil

@@ -7,9 +7,7 @@ struct DiskCapacities {
     private var reports: [MemberID: (bytes: UInt64, hasCap: Bool, time: MonotonicTime)] = [:]
     private let start: MonotonicTime
 
-    /// The low bits of a report tell that its sender has a cap. Release 1.3 rejects a further flag or field, and these
-    /// bits change the quota that it derives by less than a page.
-    private static let capMark: UInt64 = 0xfff
+    private static let capMark: UInt64 = HealthReport.capMark
 
     /// The number that a member reports.
     ///

@@ -37,8 +37,6 @@ package struct StoredReplica {
     let isDiverged: Bool
     /// Whether the log may end before the entry that gives its timeline a number, as after `--force-new-cluster`.
     package var lacksTimeline: Bool = false
-    /// Whether this release has bootstrapped or imported the cluster, so that there is none to roll back to.
-    package var isNewCluster: Bool = false
 
     /// - Parameters:
     ///   - durable: The index up to which the state database survives a power failure.

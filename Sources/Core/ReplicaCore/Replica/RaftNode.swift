@@ -49,7 +49,7 @@ package final class RaftNode {
     var committed: Index { machine.core.committed }
     /// The entries up to this index are committed, and durable in the local log.
     var durablyCommitted: Index { machine.core.durablyCommitted }
-    var configuration: Configuration { machine.core.configuration }
+    var configuration: Configuration { machine.configuration }
     /// Whether this member is the only voter.
     package var isSingleVoter: Bool { machine.isSingleVoter }
     /// Whether the latest configuration in the log has another voter or a learner.

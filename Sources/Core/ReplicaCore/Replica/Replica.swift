@@ -60,8 +60,8 @@ package final class Replica: ReplicaComponent {
         snapshots = Snapshots(context, copies, pipeline)
         leadership = LeadershipTransfer(context, membership)
         maintenance = StoreMaintenance(context)
-        archiverFeed = ArchiverFeed(context, reads)
-        startup = Startup(context, membership, proposals, reads, isNewCluster: stored.isNewCluster)
+        archiverFeed = ArchiverFeed(context, proposals, reads)
+        startup = Startup(context, membership, proposals, reads)
         let clients = ClientRequests(
             proposals: proposals, reads: reads, leases: leases, copies: copies, v2Watches: v2Watches,
             v3Watches: v3Watches)
@@ -152,7 +152,7 @@ package final class Replica: ReplicaComponent {
         snapshots.reportDueFailures(at: now)
         if raft.isCurrentWithoutDisk { startup.handleCaughtUp() }
         startup.republishIfDue(at: now)
-        if startup.hasCaughtUp { archiverFeed.tick() }
+        if startup.hasCaughtUp { archiverFeed.tick(at: now) }
         quarantine.requestDigests()
         startup.publishIfReady()
         expiry.expire()

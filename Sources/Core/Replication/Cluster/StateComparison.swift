@@ -78,6 +78,8 @@ package struct StateComparison: Sendable {
         return (status == .serving ? others : others + [id]).sorted()
     }
 
+    var hasQuarantine: Bool { status != .serving || peers.contains { $0.status != .serving } }
+
     package mutating func receive(
         _ report: StateReport, from member: MemberID, in configuration: Configuration, at now: UInt64
     ) -> StateFinding? {

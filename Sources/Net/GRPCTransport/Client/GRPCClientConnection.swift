@@ -210,8 +210,9 @@ package final class GRPCClientConnection: ChannelDuplexHandler {
         }
     }
 
-    private func handleHeaders(_ block: HTTP2Session.HeaderBlock, of stream: StreamID) throws(Failure) {
-        func field(_ name: String) -> String { block.fields.first { $0.name == name }?.value ?? "" }
+    private func handleHeaders(_ block: HeaderBlock, of stream: StreamID) throws(Failure) {
+        let fields = block.fields
+        func field(_ name: String) -> String { fields.first { $0.name == name }?.value ?? "" }
         if !hasHead, case let status = Int(field(":status")) ?? 0, status != 200 {
             // A proxy cannot reach its server, which gRPC reports as UNAVAILABLE.
             throw (502...504).contains(status)

@@ -1,6 +1,5 @@
 import CNghttp2
 import Glibc
-import GoCompat
 import HTTPTransport
 import NIOCore
 import Primitives
@@ -34,20 +33,10 @@ final class HTTP2Session {
         /// The receive window of a new stream.
         var streamWindow: Int
         var connectionWindow: Int
-        /// A stream with larger headers is reset. Each field counts 32 bytes more than its text (RFC 7541 §4.1).
+        /// A stream with larger headers is reset. See `HeaderBlock.listBytes`.
         var maxHeaderListBytes: Int
         /// Nil announces no limit. nghttp2 ends the connection of a peer that exceeds an announced one.
         var maxConcurrentStreams: Int?
-    }
-
-    struct HeaderBlock {
-        /// The names are in lower case. In the values, bytes beyond ASCII are percent-encoded.
-        var fields: HTTPFieldList = []
-        /// See `Settings.maxHeaderListBytes`.
-        var listBytes = 0
-        /// The memory of `fields`, in which an escaped byte takes three.
-        var bytes = 0
-        var endsStream = false
     }
 
     enum Event {
@@ -111,7 +100,7 @@ final class HTTP2Session {
     var queuedFrameCount: Int { nghttp2_session_get_outbound_queue_size(session) }
 
     /// The approximate memory of a header block that has not ended. The library buffers an incomplete field.
-    var partialBlockBytes: Int { max(partialBlock.bytes, partialFrameBytes) }
+    var partialBlockBytes: Int { max(partialBlock.allocatedBytes, partialFrameBytes) }
 
     /// Whether the connection is to be closed: after an error, or after a GOAWAY and the last stream.
     var hasEnded: Bool { hasFailed || nghttp2_session_want_read(session) == 0 && !hasOutput }
@@ -152,15 +141,15 @@ final class HTTP2Session {
     /// Opens a stream as a client. Returns nil if the connection takes no more.
     func sendRequest(_ fields: HTTPFieldList, body queue: SendQueue) -> StreamID? {
         var provider = Self.dataProvider
-        let stream = Self.withPairs(fields) { nghttp2_submit_request(session, nil, $0, fields.count, &provider, nil) }
+        let stream = OutgoingHeaders(fields).withPairs { nghttp2_submit_request(session, nil, $0, $1, &provider, nil) }
         guard stream > 0 else { return nil }
         queues[stream] = queue
         return stream
     }
 
-    func sendHeaders(_ fields: HTTPFieldList, on stream: StreamID, endsStream: Bool) {
+    func sendHeaders(_ fields: OutgoingHeaders, on stream: StreamID, endsStream: Bool) {
         let flags = endsStream ? Self.flag(NGHTTP2_FLAG_END_STREAM) : 0
-        _ = Self.withPairs(fields) { nghttp2_submit_headers(session, flags, stream, nil, $0, fields.count, nil) }
+        _ = fields.withPairs { nghttp2_submit_headers(session, flags, stream, nil, $0, $1, nil) }
     }
 
     /// Sends the queue's bytes as the windows allow, and then its ending. Must be called after each addition to the
@@ -238,20 +227,16 @@ final class HTTP2Session {
     private func addField(name: UnsafeBufferPointer<UInt8>, value: UnsafeBufferPointer<UInt8>, of stream: StreamID)
         -> Int32
     {
-        partialBlock.listBytes += name.count + value.count + 32
-        guard partialBlock.listBytes <= maxHeaderListBytes,
-            nghttp2_check_header_name(name.baseAddress, name.count) != 0,
-            nghttp2_check_header_value(value.baseAddress, value.count) != 0
+        guard nghttp2_check_header_name(name.baseAddress, name.count) != 0,
+            nghttp2_check_header_value(value.baseAddress, value.count) != 0,
+            partialBlock.append(
+                name: UnsafeRawBufferPointer(name), value: UnsafeRawBufferPointer(value),
+                maxListBytes: maxHeaderListBytes)
         else {
             partialBlock = HeaderBlock()
             reset(stream, .protocolError)
             return Self.streamFailure
         }
-        let text =
-            value.allSatisfy { $0 < 0x80 } ? String(decoding: value, as: UTF8.self) : String(escapingNonASCII: value)
-        if partialBlock.fields.isEmpty { partialBlock.fields.reserveCapacity(12) }
-        partialBlock.fields.append((String(decoding: name, as: UTF8.self), text))
-        partialBlock.bytes += MemoryLayout<HTTPFieldList.Element>.stride + name.count + text.utf8.count
         return 0
     }
 
@@ -365,6 +350,11 @@ extension HTTP2Session {
         if let function = dlsym(nil, "nghttp2_option_set_max_continuations") {
             unsafeBitCast(function, to: SetLimit.self)(options, 128)
         }
+        // Since 1.71, a connection ends with 5,000 queued frames, as when many calls end while its client reads slowly.
+        // The limits on streams and on unread output bound that queue.
+        if let function = dlsym(nil, "nghttp2_option_set_max_outbound_queue_size") {
+            unsafeBitCast(function, to: SetLimit.self)(options, .max)
+        }
         return options
     }
 
@@ -428,27 +418,4 @@ extension HTTP2Session {
     }
 
     private static func flag(_ flag: nghttp2_flag) -> UInt8 { UInt8(flag.rawValue) }
-
-    /// Passes the fields in the library's form. It copies them, and converts the names to lower case.
-    private static func withPairs(_ fields: HTTPFieldList, _ body: (UnsafePointer<nghttp2_nv>?) -> Int32) -> Int32 {
-        let textBytes = fields.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count }
-        return withUnsafeTemporaryAllocation(of: UInt8.self, capacity: textBytes + 1) { text in
-            var offset = 0
-            func copy(_ string: String) -> UnsafeMutablePointer<UInt8>? {
-                var string = string
-                let free = UnsafeMutableRawBufferPointer(UnsafeMutableBufferPointer(rebasing: text[offset...]))
-                string.withUTF8 { free.copyMemory(from: UnsafeRawBufferPointer($0)) }
-                defer { offset += string.utf8.count }
-                return text.baseAddress.map { $0 + offset }
-            }
-            return withUnsafeTemporaryAllocation(of: nghttp2_nv.self, capacity: fields.count) { pairs in
-                for (position, (name, value)) in fields.enumerated() {
-                    pairs[position] = nghttp2_nv(
-                        name: copy(name), value: copy(value), namelen: name.utf8.count, valuelen: value.utf8.count,
-                        flags: 0)
-                }
-                return body(pairs.baseAddress)
-            }
-        }
-    }
 }

@@ -11,7 +11,7 @@ final class SendQueue {
         /// With the flag of the last DATA frame.
         case data
         /// With a HEADERS frame: the trailers, or the only head of a response without a body.
-        case headers(HTTPFieldList)
+        case headers(OutgoingHeaders)
     }
 
     private struct Chunk {
@@ -20,6 +20,19 @@ final class SendQueue {
         var bytes: ByteBuffer
         var allocated: Int
         let hold: OutputPiece.Hold?
+
+        /// Returns the number of bytes that were moved, and whether they were the last.
+        mutating func move(upTo limit: Int, to output: inout ByteBuffer) -> (count: Int, isLast: Bool) {
+            // The flag of compression is the zero byte above the four of the length.
+            let prefixBytes = withUnsafeBytes(of: UInt64(prefix.length).bigEndian) { [unsent = prefix.unsentBytes] in
+                output.writeBytes(UnsafeRawBufferPointer(rebasing: $0.suffix(unsent).prefix(limit)))
+            }
+            prefix.unsentBytes -= prefixBytes
+            let count = bytes.readWithUnsafeReadableBytes {
+                output.writeBytes(UnsafeRawBufferPointer(rebasing: $0.prefix(limit - prefixBytes)))
+            }
+            return (prefixBytes + count, prefix.unsentBytes == 0 && bytes.readableBytes == 0)
+        }
     }
 
     /// Nil while more bytes may follow.
@@ -62,19 +75,9 @@ final class SendQueue {
         unsentBytes -= count
         var rest = count
         while rest > 0 {
-            var prefix = buffers[0].prefix
-            // The flag of compression is the zero byte above the four of the length.
-            while prefix.unsentBytes > 0, rest > 0 {
-                prefix.unsentBytes -= 1
-                rest -= output.writeInteger(UInt8(truncatingIfNeeded: prefix.length >> (8 * prefix.unsentBytes)))
-            }
-            buffers[0].prefix = prefix
-            let length = min(rest, buffers[0].bytes.readableBytes)
-            if let chunk = buffers[0].bytes.readSlice(length: length) { output.writeImmutableBuffer(chunk) }
-            rest -= length
-            if prefix.unsentBytes == 0, buffers[0].bytes.readableBytes == 0 {
-                allocatedBytes -= buffers.removeFirst().allocated
-            }
+            let moved = buffers[0].move(upTo: rest, to: &output)
+            rest -= moved.count
+            if moved.isLast { allocatedBytes -= buffers.removeFirst().allocated }
         }
     }
 

@@ -96,7 +96,7 @@ package final class GRPCCall: HTTP2StreamHandler {
     }
 
     package var token: String? { metadata.token }
-    package var hasLeader: String? { metadata.hasLeader }
+    package var requiresLeader: Bool { metadata.requiresLeader }
     package var authorization: String? { metadata.authorization }
     package var clientAPIVersion: String? { metadata.clientAPIVersion }
 
@@ -121,7 +121,7 @@ package final class GRPCCall: HTTP2StreamHandler {
         if isClosed { return }
         if case .beforeHead = output {
             output = .messages(isFull: false)
-            stream.sendHeaders(GRPCStatus.head())
+            stream.sendHeaders(GRPCStatus.head)
         }
         let length = rest.reduce(message.readableBytes) { $0 + $1.bytes.readableBytes }
         server.sentBytes &+= UInt64(length)
@@ -270,9 +270,8 @@ package final class GRPCCall: HTTP2StreamHandler {
         if isWritable, let onWritable { onWritable() }
     }
 
-    /// Without an earlier message, the head and the trailers are one block.
-    private func trailers(for status: GRPCStatus) -> HTTPFieldList {
-        if case .beforeHead = output { GRPCStatus.head() + status.trailers } else { status.trailers }
+    private func trailers(for status: GRPCStatus) -> OutgoingHeaders {
+        if case .beforeHead = output { status.wholeResponse() } else { status.trailers }
     }
 
     // MARK: Termination

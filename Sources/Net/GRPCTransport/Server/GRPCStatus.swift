@@ -21,7 +21,9 @@ package struct GRPCStatus: Error, Sendable {
     private let message: String
 
     private static let maxMessageBytes = 8 << 10
-    private static let okTrailers: HTTPFieldList = [("grpc-status", "0")]
+    private static let okTrailers: OutgoingHeaders = OutgoingHeaders(ok.fields)
+    /// The head of a response that has messages.
+    static let head: OutgoingHeaders = OutgoingHeaders(headFields(.ok))
 
     package init(code: Int, message: String) {
         self.code = code
@@ -30,16 +32,23 @@ package struct GRPCStatus: Error, Sendable {
 
     package init(_ code: Code, _ message: String) { self.init(code: code.rawValue, message: message) }
 
-    var trailers: HTTPFieldList {
-        guard !message.isEmpty else { return code == 0 ? Self.okTrailers : [("grpc-status", String(code))] }
+    var trailers: OutgoingHeaders { code == 0 && message.isEmpty ? Self.okTrailers : OutgoingHeaders(fields) }
+
+    /// The head and the trailers in one block, for a call without a message. The HTTP status is 200 unless the request
+    /// is no valid gRPC call.
+    func wholeResponse(_ status: HTTPStatus = .ok) -> OutgoingHeaders {
+        OutgoingHeaders(Self.headFields(status) + fields)
+    }
+
+    private var fields: HTTPFieldList {
+        guard !message.isEmpty else { return [("grpc-status", String(code))] }
         let encoded = GoText.percentEncoded(message.utf8.prefix(Self.maxMessageBytes)) { byte in
             (0x20...0x7e).contains(byte) && byte != UInt8(ascii: "%")
         }
         return [("grpc-status", String(code)), ("grpc-message", encoded)]
     }
 
-    /// The head of a response. The HTTP status is 200 unless the request is no valid gRPC call.
-    static func head(_ status: HTTPStatus = .ok) -> HTTPFieldList {
+    private static func headFields(_ status: HTTPStatus) -> HTTPFieldList {
         [(":status", String(status.code)), ("content-type", "application/grpc")]
     }
 }

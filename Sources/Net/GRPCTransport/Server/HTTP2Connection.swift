@@ -193,7 +193,7 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
         }
     }
 
-    private func openStream(_ id: StreamID, _ block: HTTP2Session.HeaderBlock) {
+    private func openStream(_ id: StreamID, _ block: HeaderBlock) {
         // After GOAWAY the client knows that later streams were not processed, and retries them elsewhere.
         guard state == .open else { return }
         let head = StreamHead(block)
@@ -208,7 +208,7 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
         if head.isGRPC {
             beginCall(id, head)
         } else if let listener = socket.listener {
-            beginPlainRequest(id, head, on: listener)
+            beginPlainRequest(id, PlainHead(head), on: listener)
         } else {
             reject(id, .unsupportedMediaType, GRPCStatus(.invalidArgument, "invalid gRPC request content-type"))
         }
@@ -220,8 +220,7 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
             return reject(id, .methodNotAllowed, GRPCStatus(.internalError, text))
         }
         let metadata = CallMetadata(head)
-        let timeout = metadata.timeout.flatMap(CallMetadata.duration(ofTimeout:))
-        guard timeout != nil || metadata.timeout == nil else {
+        guard !metadata.hasMalformedTimeout else {
             return reject(id, .badRequest, GRPCStatus(.internalError, "malformed grpc-timeout"))
         }
         let call = GRPCCall(HTTP2Stream(id, of: self), path: head.path, metadata: metadata)
@@ -232,7 +231,7 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
         guard admit(call.stream, for: call, bytes: GRPCLimits.callOverheadBytes + 2 * metadata.keptBytes) else {
             return
         }
-        if let timeout {
+        if let timeout = metadata.timeout {
             let deadline = NIODeadline.now() + timeout
             call.deadline = deadline
             callsWithDeadline += 1
@@ -242,7 +241,7 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
         if !head.hasBody { call.receiveEnd() }
     }
 
-    private func beginPlainRequest(_ id: StreamID, _ head: StreamHead, on listener: Listener) {
+    private func beginPlainRequest(_ id: StreamID, _ head: PlainHead, on listener: Listener) {
         exempt()
         guard !listener.isDraining else { return session.reset(id, .refusedStream) }
         let stream = HTTP2Stream(id, of: self)
@@ -252,7 +251,7 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
 
     /// Answers a request that is no valid call, as grpc-go does.
     private func reject(_ id: StreamID, _ http: HTTPStatus, _ status: GRPCStatus) {
-        session.sendHeaders(GRPCStatus.head(http) + status.trailers, on: id, endsStream: true)
+        session.sendHeaders(status.wholeResponse(http), on: id, endsStream: true)
     }
 
     /// Returns false if the stream is beyond its caller's share of the memory, and has been rejected.

@@ -53,7 +53,7 @@ final class HTTP2Stream {
     /// Whether nothing waits for flow control, not even the empty frame that ends a response.
     var hasSentAll: Bool { queue.unsentBytes == 0 && !connection.session.isSendingData(on: id) }
 
-    func sendHeaders(_ fields: HTTPFieldList) {
+    func sendHeaders(_ fields: OutgoingHeaders) {
         guard isOpen else { return }
         connection.session.sendHeaders(fields, on: id, endsStream: false)
         connection.handleResponse()

@@ -37,7 +37,7 @@ final class PlainStream: HTTP2StreamHandler, HTTPCarrier {
 
     // MARK: The request
 
-    func begin(_ head: StreamHead) {
+    func begin(_ head: PlainHead) {
         guard let request = makeRequest(head), let length = bodyLength(of: head) else {
             return stream.reset(.protocolError)
         }
@@ -45,13 +45,13 @@ final class PlainStream: HTTP2StreamHandler, HTTPCarrier {
         self.exchange = exchange
         exchange.begin(request, body: length)
         if exchange.wantsBody, request.expectation == .interimResponse {
-            stream.sendHeaders([(":status", String(HTTPStatus.continue.code))])
+            stream.sendHeaders(OutgoingHeaders([(":status", String(HTTPStatus.continue.code))]))
         }
         updateMemoryCharge(exactly: false)
     }
 
     /// Nil unless the request could also have come over HTTP/1.1, which the responders rely on.
-    private func makeRequest(_ head: StreamHead) -> HTTPRequest? {
+    private func makeRequest(_ head: PlainHead) -> HTTPRequest? {
         guard head.method.utf8.allSatisfy(Token.contains), head.path == "*" || head.path.hasPrefix("/"),
             !head.path.utf8.contains(where: Token.isBlank), head.fields.count <= listener.limits.maxHeadFields,
             head.bytes <= listener.limits.maxHeadBytes
@@ -69,7 +69,7 @@ final class PlainStream: HTTP2StreamHandler, HTTPCarrier {
     }
 
     /// Nil if `content-length` is malformed.
-    private func bodyLength(of head: StreamHead) -> BodyLength? {
+    private func bodyLength(of head: PlainHead) -> BodyLength? {
         for (name, value) in head.fields where name == "content-length" {
             guard value.utf8.allSatisfy(Token.isDigit), let length = Int(value), remainingBytes ?? length == length,
                 head.hasBody || length == 0
@@ -133,10 +133,10 @@ final class PlainStream: HTTP2StreamHandler, HTTPCarrier {
         stream.finish(with: .data)
     }
 
-    private func fields(of head: ResponseHead) -> HTTPFieldList {
+    private func fields(of head: ResponseHead) -> OutgoingHeaders {
         var fields = [(":status", String(head.status.code))] + head.fields
         if let length = head.contentLength { fields.append(("content-length", String(length))) }
-        return fields
+        return OutgoingHeaders(fields)
     }
 
     private func writeBody(_ pieces: [OutputPiece], sent: ((Bool) -> Void)?) {

@@ -4,46 +4,68 @@ import HTTPTransport
 struct StreamHead {
     private(set) var method = ""
     private(set) var path = ""
-    private(set) var authority: String?
     private(set) var isGRPC = false
+    let block: HeaderBlock
+
+    var hasBody: Bool { !block.endsStream }
+
+    /// Nil if the request is malformed. As in grpc-go, it needs no `:authority`.
+    init?(_ block: HeaderBlock) {
+        self.block = block
+        var hasScheme = false
+        var hasAuthority = false
+        var hasOrdinaryField = false
+        let isValid = block.allSatisfy { name, value in
+            guard name.hasPrefix(":") else {
+                hasOrdinaryField = true
+                return accepts(name, value)
+            }
+            switch name {
+            case ":method" where method.isEmpty: method = value.string
+            case ":scheme" where !hasScheme: hasScheme = !value.bytes.isEmpty
+            case ":path" where path.isEmpty: path = value.string
+            case ":authority" where !hasAuthority: hasAuthority = true
+            default: return false
+            }
+            return !hasOrdinaryField
+        }
+        guard isValid, hasScheme, !method.isEmpty, !path.isEmpty else { return nil }
+    }
+
+    private mutating func accepts(_ name: HeaderBlock.Text, _ value: HeaderBlock.Text) -> Bool {
+        switch name {
+        case "content-type":
+            // A message format or parameters may follow.
+            isGRPC =
+                "application/grpc" ~= value || value.hasPrefix("application/grpc+")
+                || value.hasPrefix("application/grpc;")
+            return true
+        case "te": return "trailers" ~= value
+        // These belong to an HTTP/1.1 connection.
+        case "connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade": return false
+        default: return true
+        }
+    }
+}
+
+/// The head of a request that is no gRPC call, and whose responder gets all fields.
+struct PlainHead {
+    let method: String
+    let path: String
+    let authority: String?
     /// Without the pseudo-headers.
-    private(set) var fields: ArraySlice<(name: String, value: String)>
-    /// See `HTTP2Session.HeaderBlock`.
+    let fields: ArraySlice<(name: String, value: String)>
+    /// The memory of all fields, in which an escaped byte takes three.
     let bytes: Int
     let hasBody: Bool
 
-    /// Nil if the request is malformed. As in grpc-go, it needs no `:authority`.
-    init?(_ block: HTTP2Session.HeaderBlock) {
-        fields = block.fields[...]
-        bytes = block.bytes
-        hasBody = !block.endsStream
-        var scheme = ""
-        while let (name, value) = fields.first, Self.isPseudoHeader(name) {
-            switch name {
-            case ":method" where method.isEmpty: method = value
-            case ":scheme" where scheme.isEmpty: scheme = value
-            case ":path" where path.isEmpty: path = value
-            case ":authority" where authority == nil: authority = value
-            default: return nil
-            }
-            fields = fields.dropFirst()
-        }
-        guard !method.isEmpty, !scheme.isEmpty, !path.isEmpty else { return nil }
-        for (name, value) in fields {
-            switch name {
-            case "content-type": isGRPC = Self.isGRPC(contentType: value)
-            case "te": if value != "trailers" { return nil }
-            // These belong to an HTTP/1.1 connection.
-            case "connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade": return nil
-            default: if Self.isPseudoHeader(name) { return nil }
-            }
-        }
-    }
-
-    private static func isPseudoHeader(_ name: String) -> Bool { name.utf8.first == UInt8(ascii: ":") }
-
-    /// Matches `application/grpc`, optionally followed by a message format or parameters.
-    private static func isGRPC(contentType type: String) -> Bool {
-        type == "application/grpc" || type.hasPrefix("application/grpc+") || type.hasPrefix("application/grpc;")
+    init(_ head: StreamHead) {
+        let all = head.block.fields
+        method = head.method
+        path = head.path
+        authority = all.first { $0.name == ":authority" }?.value
+        fields = all.drop { $0.name.utf8.first == UInt8(ascii: ":") }
+        bytes = all.reduce(0) { $0 + MemoryLayout.stride(ofValue: $1) + $1.name.utf8.count + $1.value.utf8.count }
+        hasBody = head.hasBody
     }
 }

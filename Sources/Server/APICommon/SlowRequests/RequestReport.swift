@@ -71,36 +71,30 @@ package final class RequestReport {
     }
 
     private func count(_ operation: Operation, into summary: inout Summary) {
-        let outline = (try? ResponseOutline(decoding: response ?? ByteBuffer())) ?? ResponseOutline()
+        var result: Int64 { (try? ResponseOutline(decoding: response ?? ByteBuffer()))?.result ?? 0 }
         summary.requestCount = 0
         summary.responseCount = 0
         switch operation {
         case .range:
-            summary.keysReturned = trace.streamedKeys?.sent ?? outline.resultFields
-            summary.responseCount = trace.streamedKeys?.total ?? Int(outline.count)
+            summary.keysReturned = trace.rangeKeys.returned
+            summary.responseCount = trace.rangeKeys.total
         case .put: summary.requestCount = 1
-        case .delete: summary.responseCount = Int(outline.result)
+        case .delete: summary.responseCount = Int(result)
         case .txn(let txn):
             summary.isTransaction = true
-            if response != nil { summary.requestCount = outline.result != 0 ? txn.success.count : txn.failure.count }
+            if response != nil { summary.requestCount = result != 0 ? txn.success.count : txn.failure.count }
         }
     }
 }
 
-/// The counts in a response of the KV service, which may be too large to decode for a log line.
+/// The result in a response of the KV service, which may be too large to decode for a log line.
 private struct ResponseOutline: MessageOutline {
-    /// Field 2 is `deleted` of a deletion and `succeeded` of a transaction. A range repeats it for each of its `kvs`.
+    /// Field 2 is `deleted` of a deletion and `succeeded` of a transaction.
     var result: Int64 = 0
-    var resultFields = 0
-    /// Field 4 of a range.
-    var count: Int64 = 0
 
     mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
         while let field = try decoder.nextFieldNumber() {
-            if field == 4 { try decoder.decodeSingularInt64Field(value: &count) }
-            guard field == 2 else { continue }
-            resultFields += 1
-            try decoder.decodeSingularInt64Field(value: &result)
+            if field == 2 { try decoder.decodeSingularInt64Field(value: &result) }
         }
     }
 }

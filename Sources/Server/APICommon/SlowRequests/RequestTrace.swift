@@ -11,8 +11,8 @@ package struct RequestTrace {
     package var isReadOnly = false
     package var requestBytes = 0
     var responseBytes = 0
-    /// The keys that a streamed range has sent, and the number of keys in its range.
-    package var streamedKeys: (sent: Int, total: Int)?
+    /// The keys that a range has returned so far, and the number of keys in it.
+    package var rangeKeys: (returned: Int, total: Int) = (0, 0)
 
     /// The sums over the steps of the request, such as the chunks of a range.
     package private(set) var consensus: Int64 = 0

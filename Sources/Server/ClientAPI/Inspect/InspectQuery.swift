@@ -52,8 +52,15 @@ struct InspectQuery: Sendable {
         -> (any Encodable)?
     {
         let keys = visibility.keysToScan
-        let filter = visibility.filter
-        let permissions: Inspect.Permissions? = filter.map { _ in Inspect.Permissions(visibility.readableRanges) }
+        let isVisible = visibility.filter
+        var permissions: Inspect.Permissions? = isVisible.map { _ in Inspect.Permissions(visibility.readableRanges) }
+        let filter: (([UInt8]) -> Bool)? = isVisible.map { isVisible in
+            { key in
+                if isVisible(key) { return true }
+                if visibility.isHidden(key) { permissions?.omitsHidden = true }
+                return false
+            }
+        }
         let limit = PageLimit(items: min(request.limit ?? .max, Self.maxItems), bytes: Self.maxBytes)
         let deadline = WallClock.monotonic + Self.pageNanoseconds
         let horizon: HistoryHorizon = try HistoryHorizon(for: user, in: space, access, files)
@@ -65,6 +72,12 @@ struct InspectQuery: Sendable {
                 problems: Array(problems.prefix(3)),
                 archiver: archiver)
             if status.windows != windows { status.isConfined = true }
+            if space == .v3 {
+                status.isV3Unused = try files.isV3Unused()
+                let first: PageLimit = PageLimit(items: 1, bytes: limit.bytes)
+                status.hasV2Keys = try !files.keys(of: KeySelection(subtree: []), where: nil, limit: first).page.keys
+                    .isEmpty
+            }
             return status
         case .position:
             guard let moment = request.moment else { return nil }
@@ -79,24 +92,40 @@ struct InspectQuery: Sendable {
                 guard request.skipsHidden == true else { return horizon.denial }
                 start = ChangeCursor(after: min(end, try horizon.index()))
             }
+            if let last = request.last, last > 0, start.skip == 0 {
+                start = try files.start(
+                    ofLast: last, of: keys, where: filter, matching: request.filter(in: space), after: start.after,
+                    upTo: end
+                ) {
+                    WallClock.monotonic > deadline
+                }
+            }
             let (changes, next) = try files.changes(
                 of: keys, where: filter, matching: request.filter(in: space),
                 from: start, upTo: end, limit: limit
             ) { WallClock.monotonic > deadline }
-            // Any other client would take the page for an empty one.
-            guard request.acceptsPacked == true else { return nil }
             return Inspect.Changes(
-                changes, after: next.after, skip: next.skip, isFiltered: filter != nil, permissions: permissions)
+                changes, after: next.after, skip: next.skip, permissions: permissions)
         case .differences:
             guard let after = request.after, let end = request.upTo, after <= end else { return nil }
             guard try horizon.allows(after) else { return horizon.denial }
             let page = try files.differences(of: keys, where: filter, after: after, upTo: end, limit: limit)
+            if let directory = visibility.unreadableDirectory {
+                let change = try files.differences(of: directory, where: nil, after: after, upTo: end, limit: limit)
+                    .differences.first
+                if change?.before?.expiration != nil { permissions?.omitsExpiry = true }
+            }
             return Inspect.Differences(
-                page, isFiltered: filter != nil, permissions: permissions, isPacked: request.acceptsPacked == true)
+                page, permissions: permissions)
         case .keys:
             let (page, position) = try files.keys(of: keys, where: filter, limit: limit)
+            if let directory = visibility.unreadableDirectory,
+                try files.keys(of: directory, where: nil, limit: limit).page.keys.first?.state?.expiration != nil
+            {
+                permissions?.omitsExpiry = true
+            }
             return Inspect.Keys(
-                page.keys, next: page.next, at: position, isFiltered: filter != nil, permissions: permissions)
+                page.keys, next: page.next, at: position, permissions: permissions)
         case .usage:
             let prefix = keys.subtree ?? Array(request.key ?? Data())
             guard prefix.count <= Self.maxPrefixBytes else { return nil }
@@ -112,7 +141,7 @@ struct InspectQuery: Sendable {
                 if count >= request.limit ?? .max || WallClock.monotonic > deadline { next = size.key }
                 return next == nil
             }
-            return Inspect.Usage(usage.report, next: next, isFiltered: filter != nil, permissions: permissions)
+            return Inspect.Usage(usage.report, next: next, permissions: permissions)
         }
     }
 

@@ -67,13 +67,23 @@ struct KeyVisibility: Sendable {
     /// Whether the selection is one key, and the caller may not read it.
     var isDenied: Bool { keys.range.end == .single && !allows(keys.range.start) }
 
+    /// The selected v2 directory, if the caller may read only something in it.
+    var unreadableDirectory: KeySelection? {
+        guard let path = keys.subtree, !isReadable(path), !readableRanges.isEmpty else { return nil }
+        return KeySelection(.v2, KeyRange(path))
+    }
+
+    /// Whether the key's name alone keeps the caller from seeing it.
+    func isHidden(_ key: [UInt8]) -> Bool { keys.space == .v2 && isReadable(key) && !allows(key) }
+
     private func allows(_ key: [UInt8]) -> Bool {
         guard keys.space == .v2 else { return access.v3.allows(user, .read, KeyRange(key)) }
-        // The v2 API reads the same node with and without a trailing slash.
-        let isReadable = [key, key + [UInt8(ascii: "/")]].contains {
-            access.v2.allows(user, .read, $0, recursive: false)
-        }
-        return isReadable && (seesHiddenNodes || startOfHiddenName(in: key) == nil)
+        return isReadable(key) && (seesHiddenNodes || startOfHiddenName(in: key) == nil)
+    }
+
+    /// The v2 API reads the same node with and without a trailing slash.
+    private func isReadable(_ path: [UInt8]) -> Bool {
+        [path, path + [UInt8(ascii: "/")]].contains { access.v2.allows(user, .read, $0, recursive: false) }
     }
 
     /// The v2 API never lists hidden nodes, so their names are revealed only to callers who may also download a backup.

@@ -62,6 +62,28 @@ package final class Inspection {
         }
     }
 
+    package func isV3Unused() throws(HistoryError) -> Bool {
+        try worker.readState { (reader) throws(StorageError) in try reader.runningState().revisions.change == 0 }
+    }
+
+    /// The place before the last `count` matching changes; or `start`, if they are fewer or the search is given up.
+    package func start(
+        ofLast count: Int, of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)?, matching filter: ChangeFilter,
+        after start: UInt64, upTo end: UInt64, shouldGiveUp: () -> Bool
+    ) throws(HistoryError) -> ChangeCursor {
+        try read { (history) throws(HistoryError) in
+            history.isVisible = isVisible
+            var found: Int = 0
+            var cursor: ChangeCursor = ChangeCursor(after: start)
+            try history.visitChangesBackwards(of: keys, after: start, upTo: end) { change, place in
+                if filter.includes(change) { found += 1 }
+                if found == count { cursor = place }
+                return found < count && !shouldGiveUp()
+            }
+            return cursor
+        }
+    }
+
     /// See `RecordedHistory.changes`.
     package func changes(
         of keys: KeySelection, where isVisible: (([UInt8]) -> Bool)?, matching filter: ChangeFilter = ChangeFilter(),

@@ -164,7 +164,7 @@ package final class ReplicaService: @unchecked Sendable {
     package var status: ReplicaStatus { onLoop.statistics.status }
     package var memberChanges: MemberChanges { onLoop.memberChanges }
     package var accounts: Accounts { onLoop.accounts }
-    package var writes: Writes { onLoop.writes }
+    package var reads: Reads { onLoop.reads }
     package var hasPeers: Bool { onLoop.node.hasPeers }
     package func isConnected(to member: UInt64) -> Bool { network.isConnected(MemberID(member)) }
     package var isQuarantined: Bool { onLoop.quarantine.isActive }

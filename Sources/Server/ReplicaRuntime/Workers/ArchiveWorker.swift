@@ -1,3 +1,4 @@
+import Archiving
 import Background
 import Codec
 import Glibc
@@ -97,7 +98,13 @@ package final class ArchiveWorker: @unchecked Sendable {
         let advice =
             "grant this user write permission, or choose another --archive-dir. To see its owner and permissions, run: "
             + "namei -l \(SafeText.shellQuoted(path))"
-        do { try FileOperations.makeDurableDirectory(DataDirectory(path: path).path) } catch {
+        let directory = DataDirectory(path: path).path
+        let parent = FileOperations.directoryOf(directory)
+        guard !FileOperations.isAbsent(parent) else {
+            throw .rejected(
+                "cannot use the archive directory: \(parent) does not exist; mount its volume, or create it")
+        }
+        do { try FileOperations.makeDurableDirectory(directory, withParents: false) } catch {
             throw .rejected("cannot use the archive directory: \(error); \(advice)")
         }
         guard access(path, R_OK | W_OK | X_OK) == 0 else {
@@ -151,7 +158,7 @@ package final class ArchiveWorker: @unchecked Sendable {
         while !items.contains(where: { if case .stop = $0 { true } else { false } }) {
             step(items)
             let idleSince: MonotonicTime = WallClock.monotonic
-            items = shared.inbox.takeAll(timeoutMilliseconds: Int(Archiver.stepInterval / 1_000_000))
+            items = shared.inbox.takeAll(timeoutMilliseconds: Int(HistorySettings.stepInterval / 1_000_000))
             if WallClock.monotonic - idleSince > Self.pauseNanoseconds { archiver.handlePause() }
         }
         let start = WallClock.monotonic

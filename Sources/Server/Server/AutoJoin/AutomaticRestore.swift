@@ -1,3 +1,4 @@
+import Archiving
 import HistoryStore
 import Logging
 import Primitives
@@ -11,15 +12,11 @@ import StorageFiles
 final class AutomaticRestore {
     enum Step {
         case wait(reason: String)
-        case download(Download)
+        /// The restore of a whole store into a work directory. The function blocks, and returns the reason to wait
+        /// afterwards: the failure, or the checks that follow.
+        case download(() -> String)
         /// The archive is marked as new, or its latest state is restored and waits for `InitialRestore.install`.
         case bootstrap
-    }
-
-    /// The restore of a whole store into a work directory.
-    struct Download {
-        /// Blocks. Returns the reason to wait afterwards: the failure, or the checks that follow.
-        let run: () -> String
     }
 
     private let configuration: ServerConfiguration
@@ -108,12 +105,11 @@ final class AutomaticRestore {
             return record(listing.unseen(by: restored.successor)).map(Step.wait) ?? .bootstrap
         }
         if let failure, failure.target == target, .now < failure.until { return .wait(reason: failure.reason) }
-        return .download(
-            Download { [self] in
-                let reason = attemptRestore(target, of: listing, files: files)
-                waiting = (reason, nextListing)
-                return reason
-            })
+        return .download { [self] in
+            let reason = attemptRestore(target, of: listing, files: files)
+            waiting = (reason, nextListing)
+            return reason
+        }
     }
 
     /// Returns the reason to wait afterwards.
@@ -195,7 +191,7 @@ final class AutomaticRestore {
             log.warning("a gap costs the entries \(index + 1) to \(end), which span at most one --archive-interval")
         }
         let recorded = listing.recordedRevisions.values.max() ?? 0
-        let member = InitialRestore.firstMember(configuration, minRevision: recorded + TimelineEnds.bumpStep)
+        let member = InitialRestore.firstMember(configuration, knownEnd: recorded)
         try plan.openFiles()
         let defects = plan.notices
         let report = try plan.run(as: member, with: builder)
@@ -203,6 +199,6 @@ final class AutomaticRestore {
         for error in report.replay.skipped { log.warning("not used: \(error)") }
         let age = max(0, WallClock.systemTime - max(0, plan.target.time)) / HistorySettings.second
         log.notice("restored timeline \(timeline) of \(remote) at \(plan.target.label), which is \(age) s old")
-        return Timeline(cluster: report.identity.cluster, number: Timeline.unassigned)
+        return Timeline(cluster: report.member.identity.cluster, number: Timeline.unassigned)
     }
 }

@@ -1,7 +1,7 @@
+import Archiving
 import HistoryStore
 import Logging
 import Recovery
-import ReplicaRuntime
 import StorageFiles
 
 /// `--initial-restore`: gives the member that bootstraps a cluster the data of a backup, an etcd snapshot or an archive.
@@ -20,7 +20,7 @@ enum InitialRestore {
         let archived = try ownArchives(configuration.history, files: files, scratch: builder.scratch).map {
             TimelineEnds(of: $0)
         }
-        let member = firstMember(configuration, minRevision: archived.map(\.safeRevision).max() ?? 0)
+        let member = firstMember(configuration, knownEnd: archived.map(\.highest).max() ?? 0)
         var notices = archived.flatMap(\.notices)
         if FileOperations.isDirectory(source) {
             if let timelines = Archive(source)?.directories, timelines.count > 1 {
@@ -74,19 +74,10 @@ enum InitialRestore {
     }
 
     /// The only member of the new cluster, which the others join.
-    static func firstMember(_ configuration: ServerConfiguration, minRevision: UInt64) -> Restore {
+    static func firstMember(_ configuration: ServerConfiguration, knownEnd: UInt64) -> Restore {
         var member = Restore(
-            name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
-            token: Restore.randomToken(), indexBump: TimelineEnds.bumpStep)
-        let fromClock = RevisionClock.revision(at: WallClock.systemTime)
-        if fromClock == nil {
-            Logger(label: "auto-join").warning(
-                """
-                this host's clock is before 2026 or far in the future, so the restore ignores it, and may repeat the \
-                revisions of an earlier restore. Set the clock, and restart the clients of any earlier cluster
-                """)
-        }
-        member.minRevision = max(minRevision, fromClock ?? 0)
+            name: configuration.name, peerURLs: configuration.initialAdvertisePeerURLs.map(\.text), bump: nil)
+        member.knownEnd = knownEnd
         member.marksCompacted = true
         member.mayDropAuth = !configuration.rootPasswordFile.isEmpty
         member.isMembershipExplicit = true

@@ -123,11 +123,8 @@ extension PeerClient {
     }
 
     func requestAdmission(_ request: JoinRequest, at url: String) async throws -> JoinGrant {
-        let response = try await send(
-            HTTPClientRequest(
-                method: "POST", url: HTTPURL(parsing: url).with(target: JoinStatus.path),
-                headers: [JoinRequest.field: "1"],
-                body: Array(JSONEncoder().encode(request)), deadlines: Self.deadlines(27 + timeoutSeconds)))
+        let response = try await post(
+            request, to: JoinStatus.path, at: url, headers: [JoinRequest.field: "1"], extraSeconds: 27)
         guard response.status == 200 else {
             throw ResponseError(description: String(decoding: response.body, as: UTF8.self))
         }

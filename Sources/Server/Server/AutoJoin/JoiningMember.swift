@@ -12,17 +12,11 @@ struct JoiningMember: Sendable {
         case wait(reason: String)
     }
 
-    let listed: InitialMembers
+    let flags: JoinFlags
     /// As advertised.
-    let peerURLs: [String]
-    let mayBootstrap: Bool
-    /// `--initial-restore`; empty for none.
-    let restorePath: String
-    /// The same, if it names `--archive-remote`.
-    let remote: String?
+    var peerURLs: [String] = []
     /// The time without a call, on a port that the others can reach, that shows that no member counts on this one.
-    let listeningTime: Duration
-    var hasRootPassword = false
+    var listeningTime: Duration = .zero
     let calls = PeerCalls()
     /// A directory in `former-members` whose cluster may have admitted clients. It can be the last copy of their writes.
     let formerData = NIOLockedValueBox<String?>(nil)
@@ -34,12 +28,14 @@ struct JoiningMember: Sendable {
     /// address.
     private static let maxAddressDelay = Duration.seconds(Failpoint.limit("ETCLITE_OWN_ADDRESS_SECONDS", otherwise: 60))
 
+    private var listed: InitialMembers { flags.listed }
+    private var restorePath: String { flags.restorePath }
     private var name: String { listed.own.name }
 
     var status: JoinStatus {
         JoinStatus(
             sender: listed.own, initialCluster: listed.items, attempt: attempt.withLockedValue { $0 },
-            restores: !restorePath.isEmpty, remote: remote, hasRootPassword: hasRootPassword,
+            restores: !restorePath.isEmpty, remote: flags.remote, hasRootPassword: flags.hasRootPassword,
             hasFormerData: formerData.withLockedValue { $0 != nil })
     }
 
@@ -93,7 +89,7 @@ struct JoiningMember: Sendable {
             return .wait(
                 reason: "no answer from \(silent), which may have the cluster's data; start all members. \(advice)")
         }
-        guard mayBootstrap else {
+        guard flags.mayBootstrap else {
             return .wait(reason: "all members are empty; restore one from a backup, or use --initial-cluster-state new")
         }
         if let other = answers.first(where: {
@@ -113,12 +109,12 @@ struct JoiningMember: Sendable {
                     "\(other.name) has --initial-restore, but this member bootstraps the cluster; set that flag here")
         }
         // Such a member would admit clients before the archive has the new timeline.
-        if let remote, let other = answers.first(where: { $0.status?.remote != remote }) {
+        if let remote = flags.remote, let other = answers.first(where: { $0.status?.remote != remote }) {
             return .wait(
                 reason: "\(other.name) does not restore from \(remote); give all members the same --archive-remote and "
                     + "--initial-restore")
         }
-        if !hasRootPassword, let other = answers.first(where: { $0.status?.hasRootPassword == true }) {
+        if !flags.hasRootPassword, let other = answers.first(where: { $0.status?.hasRootPassword == true }) {
             return .wait(
                 reason: "\(other.name) has --initial-root-password-file, but this member bootstraps the cluster; "
                     + "set that flag here")
@@ -151,7 +147,7 @@ struct JoiningMember: Sendable {
         if listeningSince.duration(to: .now) < listeningTime {
             return "it listens for calls from members that are not listed"
         }
-        guard restorePath.isEmpty || remote != nil || FileOperations.exists(restorePath) else {
+        guard restorePath.isEmpty || flags.remote != nil || FileOperations.exists(restorePath) else {
             if restorePath.prefix(while: { $0 != "/" }).contains(":") {
                 return "--initial-restore names no file; for a remote, give it exactly the value of --archive-remote"
             }
@@ -198,14 +194,8 @@ extension JoiningMember {
         // A member calls again within a second if the port was closed, and within two if it got no answer.
         let listeningTime = Duration.milliseconds(max(1000, configuration.electionMilliseconds)) * 2.5
         self.init(
-            JoinFlags(configuration), peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
+            flags: JoinFlags(configuration), peerURLs: configuration.initialAdvertisePeerURLs.map(\.text),
             listeningTime: listeningTime)
-    }
-
-    init(_ flags: JoinFlags, peerURLs: [String] = [], listeningTime: Duration = .zero) {
-        self.init(
-            listed: flags.listed, peerURLs: peerURLs, mayBootstrap: flags.mayBootstrap, restorePath: flags.restorePath,
-            remote: flags.remote, listeningTime: listeningTime, hasRootPassword: flags.hasRootPassword)
     }
 }
 

@@ -32,7 +32,7 @@ struct RestoreForecast: Equatable {
     ///   - own: This member's flags.
     init(_ members: [Member], own: JoinFlags) {
         let starting = members.compactMap(\.flags).filter { !$0.isRejected && $0.listed.isValid }
-        let decisions = starting.map { JoiningMember($0).decide(Self.answers(to: $0.listed, from: members)) }
+        let decisions = starting.map { JoiningMember(flags: $0).decide(Self.answers(to: $0.listed, from: members)) }
         let founders = zip(starting, decisions).filter { $0.1 == .bootstrap }.map(\.0)
         if founders.count == 1, let remote = founders[0].remote {
             outlook = remote == own.remote ? .clear : .otherArchive
@@ -59,7 +59,7 @@ struct RestoreForecast: Equatable {
                 answer.failure = "it lacks --auto-join, or could not start empty"
                 return answer
             }
-            let status = JoiningMember(flags).status
+            let status = JoiningMember(flags: flags).status
             if let mismatch = listed.mismatch(of: status, askedAs: name) {
                 answer.failure = "\(answer.url) leads to \(mismatch)"
             } else {

@@ -15,8 +15,6 @@ package struct BootstrapCluster: Equatable, Sendable {
     package let members: [Member]
     /// Whether `members` belong to a running cluster to which this member was added.
     package var isJoining = false
-    /// Whether the other initial members were serving before this one first started. They decide about the format.
-    var isLate: Bool = false
     /// Only `--auto-join` begins in another stage.
     var stage = BootstrapStage.established
 }

@@ -64,13 +64,6 @@ struct BootstrapQuorum: Sendable {
         }
     }
 
-    /// Whether a member that has responded knows of one that serves clients.
-    var isClusterServing: Bool {
-        classify(answers.withLockedValue { $0 }).responses.contains {
-            $0.cluster.clusterID == bootstrap.clusterID && $0.cluster.members.contains(where: \.isPublished)
-        }
-    }
-
     private func classify(_ latest: [UInt64: Answer]) -> (
         responses: [(url: String, cluster: RunningCluster)], silent: [String]
     ) {
@@ -107,7 +100,8 @@ struct BootstrapQuorum: Sendable {
                         "the member at \(url) belongs to cluster \(MemberIdentity.text(cluster.clusterID)), not "
                             + "\(MemberIdentity.text(bootstrap.clusterID)); to bootstrap a cluster with it, use the same "
                             + "--initial-cluster and --initial-cluster-token; to join its cluster, add this member there and "
-                            + "use --initial-cluster-state existing")
+                            + "use --initial-cluster-state existing; if that cluster was restored, restore this host too"
+                    )
                 }
                 continue
             }

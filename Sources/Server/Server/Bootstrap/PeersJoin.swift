@@ -1,7 +1,5 @@
-import FoundationEssentials
 import GoCompat
 import HTTPTransport
-import Members
 
 /// Joins a cluster through `-peers`, as in etcd 0.4.6: the new member asks the listed peers to add it, and then starts.
 ///
@@ -59,8 +57,7 @@ struct PeersJoin: Sendable {
         var result = JoinResult.noResponse
         for peer in peers {
             do {
-                var cluster = try await client.cluster(at: peer, seconds: 5)
-                cluster.format = await client.format(at: peer, seconds: 5)
+                let cluster = try await client.clusterWithFormat(at: peer, seconds: 5)
                 let attempt = try await join(cluster, via: peer, isFirst: isFirst)
                 if case .joined = attempt { return attempt }
                 result = attempt
@@ -103,12 +100,7 @@ struct PeersJoin: Sendable {
 
     /// This member's view of `cluster` if it has been added; nil if the cluster does not list it.
     func membership(in cluster: RunningCluster) throws(StartupError) -> BootstrapCluster? {
-        let ours = Set(peerURLs.map { CanonicalHost.canonical(url: $0) })
-        guard
-            let own = cluster.members.first(where: {
-                !ours.isDisjoint(with: $0.peerURLs.map { CanonicalHost.canonical(url: $0) })
-            })
-        else {
+        guard let own = cluster.members.first(where: { InitialMembers.overlap($0.peerURLs, peerURLs) }) else {
             guard let namesake = cluster.members.first(where: { $0.name == name }) else { return nil }
             let id = MemberIdentity.text(namesake.id)
             throw .fatal(
@@ -133,13 +125,9 @@ struct PeersJoin: Sendable {
             /// Tells the strict reconfiguration check that this member is already starting, so it cannot stay down.
             let starting = true
         }
-        let body = try JSONEncoder().encode(MemberAddBody(peerURLs: peerURLs))
         let headers: HTTPClientHeaders = ["Content-Type": "application/json"]
-        let response = try await client.send(
-            HTTPClientRequest(
-                method: "POST", url: HTTPURL(parsing: clientURL).with(target: "/v2/members"), headers: headers,
-                body: Array(body),
-                deadlines: PeerClient.deadlines(7 + client.timeoutSeconds)))
+        let response = try await client.post(
+            MemberAddBody(peerURLs: peerURLs), to: "/v2/members", at: clientURL, headers: headers, extraSeconds: 7)
         if response.status == 201 { return "" }
         struct MemberAddErrorBody: Decodable { let message: String }
         let message = try? CheckedJSON.decode(MemberAddErrorBody.self, from: response.body).message

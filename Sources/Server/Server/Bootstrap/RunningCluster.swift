@@ -1,4 +1,5 @@
 import ClientAPI
+import FoundationEssentials
 import GoCompat
 import HTTPTransport
 import Members
@@ -78,28 +79,43 @@ struct PeerClient: Sendable {
         return RunningCluster(clusterID: id, members: members)
     }
 
-    /// Nil if the request fails. The handshake then finds a format that is too new.
-    func format(at url: String, seconds: Int = 0) async -> Int? {
-        guard let response = try? await get(PeerHandler.formatPath, at: url, seconds), response.status == 200 else {
-            return nil
+    /// The same with `format`, which is nil if its request fails. The handshake then finds a format that is too new.
+    func clusterWithFormat(at url: String, seconds: Int) async throws -> RunningCluster {
+        var found: RunningCluster = try await cluster(at: url, seconds: seconds)
+        if let response = try? await get(PeerHandler.formatPath, at: url, seconds), response.status == 200 {
+            found.format = Int(String(decoding: response.body, as: UTF8.self))
         }
-        return Int(String(decoding: response.body, as: UTF8.self))
+        return found
     }
 
     /// - Parameter seconds: Raises the timeout above `timeoutSeconds`, for a request whose failure is costly.
     func get(_ target: String, at url: String, _ seconds: Int = 0, headers: HTTPClientHeaders = [:]) async throws
         -> HTTPClientResponse
     {
-        let deadlines = Self.deadlines(max(seconds, timeoutSeconds))
+        try await send("GET", target, at: url, headers: headers, body: nil, seconds: max(seconds, timeoutSeconds))
+    }
+
+    /// Sends `message` as JSON, and waits `extraSeconds` longer than `timeoutSeconds`.
+    func post(
+        _ message: some Encodable, to target: String, at url: String, headers: HTTPClientHeaders, extraSeconds: Int = 0
+    )
+        async throws -> HTTPClientResponse
+    {
+        let body: [UInt8] = Array(try JSONEncoder().encode(message))
         return try await send(
-            HTTPClientRequest(
-                method: "GET", url: HTTPURL(parsing: url).with(target: target), headers: headers, deadlines: deadlines))
+            "POST", target, at: url, headers: headers, body: body, seconds: extraSeconds + timeoutSeconds)
     }
 
     var http: HTTPClient { HTTPClient(eventLoop: loop, tls: tls, localAddress: localAddress) }
 
-    func send(_ request: HTTPClientRequest) async throws -> HTTPClientResponse {
-        try await http.response(to: request, maxBodyBytes: 1 << 20)
+    private func send(
+        _ method: String, _ target: String, at url: String, headers: HTTPClientHeaders, body: [UInt8]?, seconds: Int
+    ) async throws -> HTTPClientResponse {
+        let request: HTTPClientRequest = try HTTPClientRequest(
+            method: method, url: HTTPURL(parsing: url).with(target: target), headers: headers, body: body,
+            deadlines: HTTPClientDeadlines(
+                connect: .seconds(seconds), head: .seconds(seconds), total: .seconds(seconds)))
+        return try await http.response(to: request, maxBodyBytes: 1 << 20)
     }
 
     /// Sends a request to all peers at once, and returns the successful responses.
@@ -116,10 +132,6 @@ struct PeerClient: Sendable {
 
     /// - Throws: `CancellationError`.
     func pause(milliseconds: Int) throws { try wait { try await Task.sleep(for: .milliseconds(milliseconds)) } }
-
-    static func deadlines(_ seconds: Int) -> HTTPClientDeadlines {
-        HTTPClientDeadlines(connect: .seconds(seconds), head: .seconds(seconds), total: .seconds(seconds))
-    }
 
     /// Runs `operation` and blocks the calling thread, which must not be the event loop's, until it completes.
     ///

@@ -15,9 +15,7 @@ extension ServerConfiguration {
         let found = try client.wait { () async -> RunningCluster? in
             for url in urls {
                 do {
-                    var found = try await client.cluster(at: url, seconds: 10)
-                    found.format = await client.format(at: url, seconds: 10)
-                    return found
+                    return try await client.clusterWithFormat(at: url, seconds: 10)
                 } catch {
                     log("could not get cluster response from \(url): Get \"\(url)/members\": \(error)")
                 }

@@ -42,7 +42,8 @@ struct DataDirectorySurvey {
         let data = DataDirectory(path: directory)
         // The log may be in a WAL directory.
         let hasLog =
-            files.contains("log.db") || files.contains("wal-dir") && (files.contains("tree.db") || data.isInitialised)
+            files.contains("log.db") || files.contains(DataDirectory.provisionalLogName)
+            || files.contains("wal-dir") && (files.contains("tree.db") || data.isInitialised)
         let holdsOurs = hasLog || isImporting
         let holdsEtcd = data.holdsEtcdFiles
         state = holdsEtcd || isImporting ? .etcd : hasLog ? .member : .empty

@@ -28,7 +28,7 @@ extension ServerConfiguration {
         replica.electionMilliseconds = UInt64(clamping: electionMilliseconds)
         replica.campaignsEarlyAtStart = settings.boolean("initial-election-tick-advance")
         replica.forcesNewCluster = forceNewCluster
-        if joinsAutomatically { replica.listedMembers = (try? parseInitialCluster())?.members.count ?? 1 }
+        if history.isArchiving { replica.idleEntryNanoseconds = HistorySettings.idleEntryInterval }
         replica.isStrict = settings.boolean("strict-reconfig-check")
         replica.maxLearners = Int(clamping: settings.signed("max-learners"))
         // One learner that has died must not keep every other member from returning.

@@ -1,3 +1,4 @@
+import Archiving
 import Discovery
 import GoCompat
 import HistoryStore

@@ -25,6 +25,8 @@ final class RunningMember: @unchecked Sendable {
         var joinPeers: [Member] = []
         /// Nil unless the member was imported from etcd.
         var importVote: ImportVote?
+        /// Nil unless it is one of several restored members.
+        var restoreVote: RestoreVote?
     }
 
     private let context: ServerContext
@@ -53,11 +55,9 @@ final class RunningMember: @unchecked Sendable {
         let rootPassword = try RootPassword.read(configuration, for: directory, cost: context.api.bcryptCost)
         let stage = try resolveStage()
         CacheScale.fit(budgetBytes: configuration.memory.budgetBytes)
-        let shortLivedKeys: ShortLivedKeys? = try files.isNew ? nil : ShortLivedKeys(configuration, in: directory)
         let service = try files.isNew ? open(files) : openHealing(files)
         try rootPassword?.enforce(on: service, using: context.peerClient)
-        try shortLivedKeys?.end(on: service, using: context.peerClient)
-        try servePeers(service, stage: stage, importVote: files.importVote)
+        try servePeers(service, stage: stage, files)
         do { try EtcdMarker.create(in: directory.member) } catch {
             Logger(label: "embed").warning("\(error); the next start tries again")
         }
@@ -119,13 +119,14 @@ final class RunningMember: @unchecked Sendable {
         return try healer.healing(openRepairingLog)
     }
 
-    private func servePeers(_ service: ReplicaService, stage: BootstrapStage, importVote: ImportVote?) throws {
+    private func servePeers(_ service: ReplicaService, stage: BootstrapStage, _ files: Files) throws {
         try ports.peers.enter { [self] in
             let peers = PeerHandler(configuration: context.api) {
                 PeerPortInfo(service.status, members: service.members)
             }
             peers.snapshots = HealingSnapshotEndpoint(service)
-            let handler: any HTTPResponder = importVote.map { $0.makeHandler(next: peers) } ?? peers
+            var handler: any HTTPResponder = files.importVote.map { $0.makeHandler(next: peers) } ?? peers
+            if let vote = files.restoreVote { handler = RestoreEndpoint(vote, replica: service, next: handler) }
             if configuration.joinsAutomatically {
                 joinEndpoint = JoinEndpoint(
                     service, listed: listed, stage: stage, client: context.peerClient, next: handler)

@@ -51,6 +51,11 @@ struct PeerLog {
                     "remote-peer-id": peer, "remote-peer-cluster-id": cluster, "local-member-id": local,
                     "local-member-cluster-id": identity.cluster, "error": "cluster ID mismatch",
                 ], isAwaited: true)
+            logger.warning(
+                """
+                peer \(peer) belongs to another cluster, so this member never joins it. Each restore makes a new cluster: if \
+                one has missed either host, stop that host, move its data away, and restore or replace it
+                """)
         case .snapshotSending(let peer, let position, let bytes):
             write(
                 "sending database snapshot",

@@ -17,6 +17,7 @@ final class PeerPort: HTTPResponder, @unchecked Sendable {
         /// It tells that this member is empty, and notes the Raft connections of members with data.
         case joining(JoiningMember)
         case importing(ImportVote, onRead: () -> Void)
+        case restoring(RestoreEndpoint)
         case serving(any HTTPResponder, raft: SecondaryProtocol?)
     }
 
@@ -55,6 +56,7 @@ final class PeerPort: HTTPResponder, @unchecked Sendable {
             next = member.makeHandler()
             acceptRaft(with: member.calls.secondaryProtocol)
         case .importing(let vote, let onRead): next = vote.makeHandler(next: PortHandler.unavailable, onRead: onRead)
+        case .restoring(let endpoint): next = endpoint
         case .serving(let member, let raft):
             next = member
             acceptRaft(with: raft)

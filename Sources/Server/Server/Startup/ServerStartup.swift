@@ -1,10 +1,13 @@
+import Archiving
 import Discovery
-import HistoryStore
 import Logging
 import Members
+import OperatorText
 import Raft
 import RaftLog
+import Recovery
 import ReplicaRuntime
+import StateStore
 import StorageFiles
 
 /// The start of a server, from the data directory as it was found to a member that serves. Runs on the main thread.
@@ -53,6 +56,7 @@ final class ServerStartup {
             return try ProxyStartup(context, ports).run()
         case .restart:
             try lockDirectory()
+            files.restoreVote = try agreeOnRestore(ports.peers)
         case .importFromEtcd:
             files = try importFromEtcd(ports.peers)
         case .newMember(let way):
@@ -73,6 +77,8 @@ final class ServerStartup {
                 try createMember(of: cluster, &files)
             }
         }
+
+        try waitForFormerHolders()
 
         // 5. Open them, healing them if necessary, and serve.
         let member = RunningMember(context, ports)
@@ -163,6 +169,49 @@ final class ServerStartup {
         return RunningMember.Files(joinPeers: try election?.run() ?? [], importVote: election?.files.vote)
     }
 
+    /// Gives one of several restored hosts its identity, unless an earlier start has done so.
+    ///
+    /// - Returns: Nil if the directory is not from such a restore.
+    private func agreeOnRestore(_ peerPort: PeerPort) throws -> RestoreVote? {
+        guard let host = try RestoredHost(directory) else { return nil }
+        var agreement = RestoreAgreement(host: host, client: client, peerPort: peerPort)
+        // The others may still need the result while this member waits or opens its files.
+        try agreement.publish()
+        guard directory.awaitsAgreement else { return host.vote }
+        if host.vote.own.name != configuration.name {
+            Logger(label: "restore").warning(
+                """
+                this directory was restored for member \(SafeText.escaped(host.vote.own.name.utf8)), but --name is \
+                \(configuration.name); restore each host with its own name and peer URL
+                """)
+        }
+        if try agreement.run(isForced: configuration.forceNewCluster) == .joinedLate {
+            try directory.setHold(seconds: 0)
+        }
+        try agreement.host.finish()
+        // Only now is there a log to move to --wal-dir.
+        directory.unlock(isClean: true)
+        try lockDirectory()
+        return agreement.host.vote
+    }
+
+    /// Waits until the leases that a restore has ended would have expired. Raft does not run meanwhile, so the other leases
+    /// have their whole TTL when clients are admitted.
+    private func waitForFormerHolders() throws {
+        let seconds = try directory.holdSeconds()
+        guard seconds > 0 else { return }
+        // The previous release ignores the file. A timeline gets its number once the member has run.
+        let timeline = try? StateReader(path: directory.stateDatabase, as: .reader).timeline()
+        guard timeline ?? Timeline.unassigned == Timeline.unassigned else { return try directory.setHold(seconds: 0) }
+        Logger(label: "restore").notice(
+            """
+            the restore has ended the leases and v2 TTLs of up to a minute. Their holders may still run, so the cluster \
+            admits no client for \(seconds) s
+            """)
+        try client.pause(milliseconds: Int(seconds) * 1000)
+        try directory.setHold(seconds: 0)
+    }
+
     // MARK: Creating a member
 
     private func hasIdentity() throws(StorageError) -> Bool {
@@ -182,12 +231,11 @@ final class ServerStartup {
         case .bootstrap(let list):
             try requireNoImport()
             if flags.initialData == .file { try configuration.verifyAutoJoinFlags() }
-            var cluster = try configuration.bootstrapCluster(discover(list) ?? configuration.parseInitialCluster())
+            let cluster = try configuration.bootstrapCluster(discover(list) ?? configuration.parseInitialCluster())
             guard cluster.members.count > 1 else { return cluster }
             let quorum = BootstrapQuorum(bootstrap: cluster, client: client) { log.notice("\($0)") }
             try peerPort.enter { [api = context.api] in .bootstrapping(quorum, api) }
             try quorum.waitForQuorum()
-            cluster.isLate = quorum.isClusterServing
             return cluster
         case .joinAsAdded(let list):
             try peerPort.enter { .unavailable }
@@ -243,7 +291,7 @@ final class ServerStartup {
                     return joining.makeNewCluster()
                 case .wait(let reason): log.report(reason)
                 // This can take hours. A member with data may have appeared by then, so the others are asked again.
-                case .download(let download): log.report(download.run())
+                case .download(let download): log.report(download())
                 }
             }
             try client.wait { try await Task.sleep(for: WaitLog.pause) }
@@ -277,7 +325,7 @@ final class ServerStartup {
             if configuration.forceNewCluster { try MarkerFile.forced.create(in: directory) }
             try directory.createLog(
                 of: MemberID(cluster.localID), in: ClusterID(cluster.clusterID),
-                initialMembers: cluster.isJoining ? nil : members, isNewCluster: !cluster.isJoining && !cluster.isLate)
+                initialMembers: cluster.isJoining ? nil : members)
         }
         Failpoint.hit("auto-join.created")
         files.isNew = true

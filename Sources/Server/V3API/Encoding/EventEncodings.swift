@@ -27,6 +27,13 @@ final class EventEncodings {
         let revision: Int64
         let count: Int
         let bytes: Int
+
+        /// An array would hash its bytes one by one.
+        func hash(into hasher: inout Hasher) {
+            for key in keys { key.withUnsafeBytes { hasher.combine(bytes: $0) } }
+            hasher.combine(revision)
+            hasher.combine(bytes)
+        }
     }
 
     private struct Entry { weak var encoding: Encoding? }

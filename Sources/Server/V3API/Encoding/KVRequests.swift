@@ -1,6 +1,7 @@
 import APICommon
 import Algorithms
 import EtcdProto
+import FoundationEssentials
 import MVCC
 import NIOCore
 import SwiftProtobuf
@@ -26,7 +27,7 @@ enum KVRequests {
         guard let order = UInt8(exactly: message.sortOrder.rawValue).flatMap(RangeRequest.Order.init),
             let target = UInt8(exactly: message.sortTarget.rawValue).flatMap(RangeRequest.Target.init)
         else { throw .sortInvalid }
-        var request = RangeRequest(KeyRange(key: [UInt8](message.key), rangeEnd: [UInt8](message.rangeEnd)))
+        var request = RangeRequest(KeyRange(key: message.key.copiedBytes, rangeEnd: message.rangeEnd.copiedBytes))
         request.limit = max(0, message.limit)
         request.revision = max(0, message.revision)
         request.isKeysOnly = message.keysOnly
@@ -45,7 +46,7 @@ enum KVRequests {
         if message.key.isEmpty { throw .keyEmpty }
         if message.ignoreValue, !message.value.isEmpty { throw .valueProvided }
         if message.ignoreLease, message.lease != 0 { throw .leaseProvided }
-        var request = PutRequest(key: [UInt8](message.key), value: [UInt8](message.value))
+        var request = PutRequest(key: message.key.copiedBytes, value: message.value.copiedBytes)
         request.lease = message.lease
         request.wantsPrevious = message.prevKv
         request.keepsValue = message.ignoreValue
@@ -55,7 +56,7 @@ enum KVRequests {
 
     fileprivate static func delete(_ message: Etcdserverpb_DeleteRangeRequest) throws(V3Error) -> DeleteRequest {
         if message.key.isEmpty { throw .keyEmpty }
-        var request = DeleteRequest(KeyRange(key: [UInt8](message.key), rangeEnd: [UInt8](message.rangeEnd)))
+        var request = DeleteRequest(KeyRange(key: message.key.copiedBytes, rangeEnd: message.rangeEnd.copiedBytes))
         request.wantsPrevious = message.prevKv
         return request
     }
@@ -68,15 +69,21 @@ enum KVRequests {
         case .version: subject = .version(message.version)
         case .create: subject = .created(message.createRevision)
         case .mod: subject = .modified(message.modRevision)
-        case .value: subject = .value([UInt8](message.value))
+        case .value: subject = .value(message.value.copiedBytes)
         case .lease: subject = .lease(message.lease)
         case .UNRECOGNIZED: throw .malformed
         }
         guard let relation = UInt8(exactly: message.result.rawValue).flatMap(Compare.Relation.init) else {
             throw .malformed
         }
-        return Compare(KeyRange(key: [UInt8](message.key), rangeEnd: [UInt8](message.rangeEnd)), relation, subject)
+        return Compare(
+            KeyRange(key: message.key.copiedBytes, rangeEnd: message.rangeEnd.copiedBytes), relation, subject)
     }
+}
+
+extension Data {
+    /// `Array(self)` goes through a generic iterator, which costs several times as much as the copy of a key.
+    fileprivate var copiedBytes: [UInt8] { isEmpty ? [] : withUnsafeBytes { [UInt8]($0) } }
 }
 
 /// A decoded and validated transaction, with the properties needed before it is executed.
@@ -104,8 +111,8 @@ struct TxnRequest {
             throw .tooManyOperations
         }
         txn = try convert(Etcdserverpb_TxnRequest(decoding: message), maxTxnOps: settings.maxTxnOps, depth: 0)
-        _ = try TouchedKeys(txn.success)
-        _ = try TouchedKeys(txn.failure)
+        try TouchedKeys.check(txn.success)
+        try TouchedKeys.check(txn.failure)
     }
 
     private mutating func convert(_ message: Etcdserverpb_TxnRequest, maxTxnOps: Int, depth: Int) throws(V3Error) -> Txn
@@ -192,6 +199,12 @@ private struct TouchedKeys {
             deletes.formUnion(failure.deletes)
         }
         for case .put(let request) in operations { try put(request.key) }
+    }
+
+    static func check(_ branch: [Operation]) throws(V3Error) {
+        // A sole operation has nothing to conflict with, unless it contains others.
+        if branch.count < 2, !branch.contains(where: { if case .txn = $0 { true } else { false } }) { return }
+        _ = try TouchedKeys(branch)
     }
 
     private mutating func put(_ key: [UInt8]) throws(V3Error) {

@@ -30,7 +30,11 @@ extension BorrowedKeyValue {
 }
 
 extension KeyValue {
-    var encodedBytes: Int { withBorrowed { $0.encodedBytes } }
+    var encodedBytes: Int {
+        var bytes = 0
+        visitBorrowed { bytes = $0.encodedBytes }
+        return bytes
+    }
 }
 
 /// Hand-written encoders for `RangeResponse`, `PutResponse`, `DeleteRangeResponse` and `TxnResponse`. These are the
@@ -148,7 +152,7 @@ extension ByteBuffer {
         writeField(Field.RangeResponse.count, result.count)
     }
 
-    mutating func writeKeyValue(_ field: UInt8, _ state: KeyValue) { state.withBorrowed { writeKeyValue(field, $0) } }
+    mutating func writeKeyValue(_ field: UInt8, _ state: KeyValue) { state.visitBorrowed { writeKeyValue(field, $0) } }
 
     private mutating func writeKeyValue(_ field: UInt8, _ state: BorrowedKeyValue) {
         let bytes = state.encodedBytes

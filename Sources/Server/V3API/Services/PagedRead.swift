@@ -69,7 +69,7 @@ final class PagedRead {
     private func handle(_ result: MVCCResult<ReadPage>) throws(V3Error) {
         let (page, revision) = try result.get()
         if case .restart = page.pieces.first {
-            try consumer.reset()
+            try forgetPages()
             size = (0, 0)
             isMeasuring = false
             return readNextPage()
@@ -77,12 +77,20 @@ final class PagedRead {
         guard context.authorizer.mayStillRead(caller, cursor.operation) else { throw .permissionDenied }
         let bytes = try addSize(of: page)
         guard !isMeasuring, hasRoom(for: bytes) else { return try waitForRoom(for: bytes, after: page) }
+        for case .range(let found, _) in page.pieces {
+            caller.trace.rangeKeys = (caller.trace.rangeKeys.returned + found.keyValues.count, Int(found.count))
+        }
         let wantsMore = try consumer.add(page, revision: revision)
         if consumer.isStream, page.bytes > 0 {
             hasSent = true
             caller.account?.charge(.response, page.cursorBytes)
         }
         if wantsMore, !page.isLast { readNextPage() }
+    }
+
+    private func forgetPages() throws(V3Error) {
+        try consumer.reset()
+        caller.trace.rangeKeys = (0, 0)
     }
 
     /// Returns the memory that the read needs with this page.
@@ -113,7 +121,7 @@ final class PagedRead {
 
     private func waitForRoom(for bytes: Int, after page: ReadPage) throws(V3Error) {
         if hasSent { throw .timedOut }
-        try consumer.reset()
+        try forgetPages()
         caller.account?.release(.response)
         // A sort or a large position cannot go on without its memory, so it asks for twice as much each time.
         isMeasuring = !page.isLast && !consumer.isStream && page.cursorBytes == 0
@@ -208,7 +216,6 @@ final class RangeStreamCall: RequestStream, PageConsumer {
     func add(_ page: ReadPage, revision: Int64) -> Bool {
         for case .range(let found, let isLast) in page.pieces where isLast || !found.keyValues.isEmpty {
             sentKeys += found.keyValues.count
-            caller.trace.streamedKeys = (sentKeys, Int(found.count))
             var message = ByteBufferAllocator().buffer(capacity: page.encodedBytes)
             let start = message.beginMessage(1)
             if isLast { message.writeHeader(context.header(revision)) }

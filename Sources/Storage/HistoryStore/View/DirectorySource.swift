@@ -17,8 +17,11 @@ package struct DirectorySource {
     /// Nil if the state database is missing or unreadable.
     package let stored: StoredState?
     package let freshness: Freshness
-    /// Whether a running member has failed to commit, in time, the entries that its log had at first.
-    package private(set) var isStalled: Bool = false
+    /// Whether a server had the directory open.
+    package let isRunning: Bool
+    /// Whether a running member has failed to commit, in time, the entries that its log had at first, or has found no
+    /// leader.
+    package private(set) var lacksQuorum: Bool = false
 
     /// Limits the wait to three seconds, because a member without a quorum never catches up.
     private static let maxPolls = 30
@@ -41,18 +44,21 @@ package struct DirectorySource {
             source = DirectorySource(directory, isResponsive: isResponsive)
         }
         self = source
-        isStalled = source.freshness.committed < lastIndex && directory.lockHolder != .unlocked
+        lacksQuorum = source.freshness.committed < lastIndex && directory.lockHolder != .unlocked
     }
 
-    /// Waits for an election, if the running member knows no leader. Returns false if it still knows none.
-    package static func awaitLeader(of directory: DataDirectory) -> Bool {
+    /// First waits for an election, if the running member knows no leader.
+    package init(awaitingLeaderOf directory: DataDirectory) {
         let signal: FlushSignal = FlushSignal(directory)
-        for _ in 0..<maxPolls where signal.isMemberLeaderless { usleep(pollMicroseconds) }
-        return !signal.isMemberLeaderless
+        for _ in 0..<Self.maxPolls where signal.isMemberLeaderless { usleep(Self.pollMicroseconds) }
+        let isLeaderless: Bool = signal.isMemberLeaderless
+        self.init(directory)
+        if isLeaderless { lacksQuorum = true }
     }
 
     private init(_ directory: DataDirectory, isResponsive: Bool) {
         self.directory = directory
+        isRunning = directory.lockHolder != .unlocked
         reader = Result { () throws(StorageError) in try DirectoryReader(directory, allowsShortLog: true) }
         let opened = try? reader.get()
         if let opened {

@@ -130,15 +130,6 @@ package struct Freshness: Sendable {
     /// The part of `notices` about changes that no file holds, for a command that keeps or shows the whole log.
     package var sourceNotices: [String] { [lossNotice, recorderNotice].compactMap { $0 } }
 
-    /// The note for a new cluster or a backup that is made from the files of one of several members.
-    package static func notices(forMember member: MemberID, of configuration: Configuration) -> [String] {
-        guard configuration.voters.contains(where: { $0 != member }) else { return [] }
-        return [
-            "one member's files can lack writes that its cluster has acknowledged; if that is running, "
-                + "use etcliteutl backup --endpoints"
-        ]
-    }
-
     /// Throws unless a copy may keep the member's identity, and with that its promises to its peers.
     package func requireCompleteLog() throws(StorageError) {
         guard let logDefect else { return }

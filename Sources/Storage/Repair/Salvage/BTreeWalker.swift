@@ -39,10 +39,10 @@ final class BTreeWalker {
         guard depth < BTreeWalker.maxDepth, visited.insert(number).inserted else { return try body(nil) }
         guard let page = BTreePage(file, number) else { return try walkChildren(ofLost: number, depth: depth, body) }
         for cell in page.cells {
-            if !page.isLeaf { try walk(page.bytes.bigEndian(at: cell, count: 4), depth: depth + 1, body) }
-            if page.isLeaf || !page.hasRowIDs { try body(row(page, cell, isPeeking: false)) }
+            if !page.type.isLeaf { try walk(page.bytes.bigEndian(at: cell, count: 4), depth: depth + 1, body) }
+            if page.type.isLeaf || !page.type.hasRowIDs { try body(row(page, cell, isPeeking: false)) }
         }
-        if !page.isLeaf { try walk(page.lastChild, depth: depth + 1, body) }
+        if !page.type.isLeaf { try walk(page.lastChild, depth: depth + 1, body) }
     }
 
     /// The interior pages of a table with row IDs hold no rows, so nothing is lost if all children are found. Without
@@ -51,10 +51,10 @@ final class BTreeWalker {
         let (numbers, isComplete) = file.children(of: parent)
         let children = numbers.compactMap { number -> (number: UInt32, key: [SQLValue], hasRowIDs: Bool)? in
             guard let page = BTreePage(file, number), let cell = page.cells.first else { return nil }
-            var cursor = RecordCursor(page.bytes, at: page.isLeaf ? cell : cell + 4)
-            if page.hasRowIDs, page.isLeaf { _ = cursor.varint() }
-            let key = page.hasRowIDs ? cursor.varint().map { [.integer($0)] } : row(page, cell, isPeeking: true)
-            return key.map { (number, Array($0.prefix(3)), page.hasRowIDs) }
+            var cursor = RecordCursor(page.bytes, at: page.type.isLeaf ? cell : cell + 4)
+            if page.type.hasRowIDs, page.type.isLeaf { _ = cursor.varint() }
+            let key = page.type.hasRowIDs ? cursor.varint().map { [.integer($0)] } : row(page, cell, isPeeking: true)
+            return key.map { (number, Array($0.prefix(3)), page.type.hasRowIDs) }
         }.sorted { $0.key.lexicographicallyPrecedes($1.key) { $0.precedes($1) } }
         let hasAll = isComplete && !children.isEmpty && children.count == numbers.count
         if !hasAll { try body(nil) }
@@ -66,9 +66,10 @@ final class BTreeWalker {
 
     /// Nil if the cell is malformed or one of its overflow pages is unreadable.
     private func row(_ page: BTreePage, _ cell: Int, isPeeking: Bool) -> [SQLValue]? {
-        var cursor = RecordCursor(page.bytes, at: page.isLeaf ? cell : cell + 4)
-        guard let size = cursor.varint().map(Int.init), size >= 0, let rowID = page.hasRowIDs ? cursor.varint() : 0,
-            var payload = cursor.take(page.localBytes(of: size))
+        var cursor = RecordCursor(page.bytes, at: page.type.isLeaf ? cell : cell + 4)
+        guard let size = cursor.varint().map(Int.init), size >= 0,
+            let rowID = page.type.hasRowIDs ? cursor.varint() : 0,
+            var payload = cursor.take(page.type.localBytes(of: size, usableBytes: PageFile.usableBytes))
         else { return nil }
         var next = page.bytes.bigEndian(at: cursor.offset, count: 4)
         var chain: Set<UInt32> = []
@@ -82,16 +83,14 @@ final class BTreeWalker {
             next = overflow.bigEndian(at: 0, count: 4)
         }
         guard var values = RecordCursor.decode(payload), !values.isEmpty else { return nil }
-        if page.hasRowIDs, values[0] == .null { values[0] = .integer(rowID) }
+        if page.type.hasRowIDs, values[0] == .null { values[0] = .integer(rowID) }
         return values
     }
 }
 
 private struct BTreePage {
     let bytes: [UInt8]
-    let isLeaf: Bool
-    /// False in an index or a `WITHOUT ROWID` table.
-    let hasRowIDs: Bool
+    let type: BTreePageType
     /// The offsets of the cells, in key order.
     let cells: [Int]
     let lastChild: UInt32
@@ -101,23 +100,12 @@ private struct BTreePage {
         let start = number == 1 ? 100 : 0
         guard let bytes = file.page(number), let type = BTreePageType(rawValue: bytes[start]) else { return nil }
         self.bytes = bytes
-        isLeaf = type.isLeaf
-        hasRowIDs = type.hasRowIDs
+        self.type = type
         let pointers = start + type.headerBytes
         let count = Int(bytes.bigEndian(at: start + 3, count: 2))
         guard pointers + 2 * count <= PageFile.usableBytes else { return nil }
         cells = (0..<count).map { Int(bytes.bigEndian(at: pointers + 2 * $0, count: 2)) }
         lastChild = bytes.bigEndian(at: start + 8, count: 4)
-    }
-
-    /// The part of a payload that is stored in the cell rather than in overflow pages.
-    func localBytes(of size: Int) -> Int {
-        let usable = PageFile.usableBytes
-        let most = hasRowIDs ? usable - 35 : (usable - 12) * 64 / 255 - 23
-        let least = (usable - 12) * 32 / 255 - 23
-        guard size > most else { return size }
-        let fitting = least + (size - least) % (usable - 4)
-        return fitting <= most ? fitting : least
     }
 }
 

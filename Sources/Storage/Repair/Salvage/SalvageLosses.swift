@@ -1,3 +1,4 @@
+import Algorithms
 import History
 import MVCC
 import V2Store
@@ -47,17 +48,10 @@ extension [LostRange] {
     /// Binary search in the ordered ranges of one store.
     func cover(_ key: [UInt8]) -> Bool {
         assert(first?.space == last?.space, "salvage: each store has its own order of keys")
-        var low = 0
-        var high = count
-        while low < high {
-            let middle = (low + high) / 2
-            if let end = self[middle].before, !self[middle].precedes(key, end) {
-                low = middle + 1
-            } else {
-                high = middle
-            }
+        let position: Int = partitioningIndex { (range: LostRange) -> Bool in
+            range.before.map { range.precedes(key, $0) } ?? true
         }
-        return low < count && self[low].contains(key)
+        return position < count && self[position].contains(key)
     }
 }
 

@@ -162,15 +162,12 @@ package final class CleanPages {
         }
         let owner = try verifiedPage(link.parent)
         let header = try header(of: owner, link.parent)
-        let most = header.type == .tableLeaf ? usableBytes - 35 : (usableBytes - 12) * 64 / 255 - 23
-        let least = (usableBytes - 12) * 32 / 255 - 23
         for pointer in stride(from: header.cellPointers.lowerBound, to: header.cellPointers.upperBound, by: 2) {
             var offset = owner.number(at: pointer, bytes: 2) + (header.type == .indexInterior ? 4 : 0)
             let size = owner.varint(at: &offset)
-            guard size > most else { continue }
+            let local = header.type.localBytes(of: size, usableBytes: usableBytes)
+            guard local < size else { continue }
             if header.type == .tableLeaf { _ = owner.varint(at: &offset) }
-            let fitting = least + (size - least) % (usableBytes - 4)
-            let local = fitting <= most ? fitting : least
             let rest = size - local - earlierPages * (usableBytes - 4)
             if owner.number(at: offset + local, bytes: 4) == first, (1...usableBytes - 4).contains(rest) { return rest }
         }

@@ -48,6 +48,9 @@ package final class RevisionReader {
 
     package func close() { reader.close() }
 
+    /// For the simulator, whose files fit in SQLite's cache.
+    package func releaseCache() { reader.connection.releaseCacheMemory() }
+
     // MARK: Transactions
 
     private var isTransactionOld: Bool {

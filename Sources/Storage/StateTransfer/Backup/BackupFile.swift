@@ -1,6 +1,4 @@
-import Auth
 import Glibc
-import Members
 import Raft
 import RaftLog
 import SQLite
@@ -144,95 +142,6 @@ package enum BackupFile {
         return connection
     }
 
-    /// The identity and membership of a restored directory.
-    package struct RestoreOptions: Sendable {
-        package var identity: Identity
-        /// All members of the new cluster. Each restores its own directory from the same backup.
-        package var members: [Member]
-        /// Added to the v2 index and the revision, to put them above any value that clients of the old cluster may have
-        /// seen.
-        package var indexesSkipped: UInt64
-        /// Compacts the v3 history up to the new revision.
-        package var marksCompacted = false
-        /// Accepts a recording that lacks the users of its cluster; see `MissingUsers`.
-        package var mayDropAuth: Bool = false
-        /// Replaces the cluster version of the backup.
-        package var clusterVersion: String?
-        /// The lowest term in which the member may start.
-        package var minTerm: Term = 0
-
-        package init(identity: Identity, members: [Member], indexesSkipped: UInt64 = 0) {
-            self.identity = identity
-            self.members = members
-            self.indexesSkipped = indexesSkipped
-        }
-    }
-
-    /// Creates a member's two databases from a verified backup, in a directory that has none yet.
-    package static func restore(
-        _ file: String, into directory: DataDirectory, as options: RestoreOptions
-    ) throws(StorageError) -> CopyManifest {
-        let manifest = try unpack(file, to: directory.stateDatabase, willBeSynced: true)
-        Failpoint.hit("restore.copied")
-        _ = try startCluster(in: directory, from: file, as: options)
-        return manifest
-    }
-
-    /// Makes a directory that has only a state database, as one file without a WAL, a member of a new cluster.
-    ///
-    /// The keys, the v3 history, the v2 index, and the log's index and term continue. The v2 event history is dropped,
-    /// so that a watcher of the old cluster gets an "index cleared" error instead of waiting forever.
-    ///
-    /// - Parameter source: Names the origin of the state in errors.
-    /// - Returns: The state from which the new cluster starts.
-    package static func startCluster(in directory: DataDirectory, from source: String, as options: RestoreOptions)
-        throws(StorageError) -> StateMetadata
-    {
-        let reader = try StateReader(path: directory.stateDatabase, as: .immutable)
-        let old = try reader.state()
-        let oldAccess: AuthStores = try reader.access()
-        reader.close()
-        let newAccess: AuthStores = try MissingUsers.accept(oldAccess, mayDropAuth: options.mayDropAuth)
-        let (keysIndex, isTooHigh) = old.keysIndex.addingReportingOverflow(options.indexesSkipped)
-        // The index is stored in 63 bits and needs headroom to grow.
-        guard !isTooHigh, keysIndex < UInt64(Int64.max) / 2, old.applied.index.value < UInt64(Int64.max) / 2,
-            old.applied.term.value < UInt64(Int64.max) / 2
-        else { throw .rejected("\(source): the index would be too high to continue from (\(old.keysIndex))") }
-        guard (1..<Int64.max / 2).contains(old.revisions.current) else {
-            throw .rejected("\(source): revision \(old.revisions.current) is out of range; restore another backup")
-        }
-        // The data that the checksum covers changes here; the first flush recomputes it.
-        do {
-            let database = try Connection(directory.stateDatabase, as: .scratch)
-            defer { database.close() }
-            try database.transaction { () throws(StorageError) in
-                for table in ["events", "members"] { try database.execute("DELETE FROM \(table)") }
-                try ValueLog.deleteEventValues(database)
-                try database.execute("UPDATE state SET keys_index = \(keysIndex), checksum = NULL")
-            }
-        }
-        try requireConsistentValues(in: directory.stateDatabase, from: source)
-        let store = try StateWriter(directory.stateDatabase, maxV2Events: StateReader.defaultMaxV2Events)
-        var buffer = WriteBuffer()
-        buffer.members = options.members.sorted { $0.id < $1.id }
-        if newAccess != oldAccess { buffer.access = newAccess }
-        buffer.state = store.state
-        buffer.state.revisions.skip(Int64(options.indexesSkipped))
-        if options.marksCompacted { buffer.state.revisions.compacted = buffer.state.revisions.current }
-        if let version = options.clusterVersion { buffer.state.clusterVersion = version }
-        buffer.state.forgetting = Forgetting()
-        buffer.timeline = Timeline.unassigned
-        try store.write(buffer)
-        try store.close()
-        // In a directory that is in use, the log's identity is what marks the state database as complete.
-        for path in [directory.stateDatabase, directory.member] { try FileOperations.synchronize(path) }
-        try LogStore.create(
-            directory.log, identity: options.identity,
-            hardState: HardState(term: max(old.applied.term, options.minTerm), commit: old.applied.index),
-            start: old.applied == .origin ? .origin : ChainLink(position: old.applied, checksum: 0))
-        return buffer.state
-    }
-
     /// Copies a backup to `path`, verifies it, and makes the copy a state database.
     ///
     /// - Parameters:
@@ -262,16 +171,6 @@ package enum BackupFile {
             for table in SchemaObject.statisticsTables { try database.execute("DROP TABLE IF EXISTS \(table.name)") }
         }
         return manifest
-    }
-
-    /// The state hash covers the value that a read returns, but not a redundant second value, which `etcliteutl verify`
-    /// would report.
-    private static func requireConsistentValues(in database: String, from file: String) throws(StorageError) {
-        let reader = try StateReader(path: database, as: .immutable)
-        defer { reader.close() }
-        if let problem = try ValueLog.findProblem(reader) {
-            throw .corrupted(file: file, location: "table change_values", reason: "\(problem); restore another backup")
-        }
     }
 
     package static func reportingErrors<Value>(

@@ -19,8 +19,6 @@ package struct CopyManifest: Equatable, Sendable {
     package var keys = 0
     /// The latest revision, read during verification.
     package var revision: Int64 = 1
-    /// The stored `StateChecksum`, which covers the counters, leases, users and members; 0 when the file has none.
-    package var stateChecksum: Int64 = 0
     package var stateHash: String
     /// The creation time in UTC.
     package var created: String
@@ -131,7 +129,6 @@ enum ManifestDatabase {
         try require("state_hash", manifest.stateHash, summary.hash.hex)
         manifest.keys = summary.keys
         manifest.revision = state.revisions.current
-        manifest.stateChecksum = try reader.connection.integer("SELECT checksum FROM state") ?? 0
         return manifest
     }
 }

@@ -37,7 +37,7 @@ package enum SnapshotInstall {
         for suffix in ["-wal", "-shm", "-journal", "-checkpoint"] {
             try FileOperations.remove(directory.stateDatabase + suffix)
         }
-        try MarkerFile.lostPages.remove(in: directory)
+        for marker in [MarkerFile.lostPages, .backfilled] { try marker.remove(in: directory) }
         // The removal must be durable before the rename: SQLite would apply the old WAL to the new file.
         try FileOperations.synchronize(directory.member)
         Failpoint.hit("install.old-removed")

@@ -22,7 +22,10 @@ import SQLite
 ///         ├── peers               the other members' peer URLs (`PeerAddresses`)
 ///         ├── forced              --force-new-cluster has acted (`MarkerFile.forced`)
 ///         ├── founding            with `provisional`, the stage of a cluster that --auto-join is founding
-///         ├── new-cluster         the cluster finalizes itself (`MarkerFile.newCluster`)
+///         ├── restore             this host's vote in a restore of several members (`RestoreVote`)
+///         ├── provisional.db      stands in for log.db until those have agreed
+///         ├── hold                the seconds to wait after a restore that has ended leases
+///         ├── backfilled          the rows from format 1 are classified (`MarkerFile.backfilled`)
 ///         ├── lost-pages          tree.db has pages that nothing refers to (`MarkerFile.lostPages`)
 ///         ├── recording           the directory belongs to a recorder (`MarkerFile.recording`)
 ///         ├── forgotten           the last `Forgetting` that this member has carried out
@@ -49,8 +52,9 @@ package final class DataDirectory {
     package var etcdOriginal: String { path + "/etcd-original" }
     package var importingMember: String { path + "/member.import" }
     package var importRecord: String { member + "/import" }
-    package var log: String { logDirectory + "/log.db" }
+    package var log: String { awaitsAgreement ? provisionalLog : logDirectory + "/log.db" }
     package var stateDatabase: String { member + "/tree.db" }
+    package var databasesAndWALs: [String] { [log, log + "-wal", stateDatabase, stateDatabase + "-wal"] }
     /// The path of a staged snapshot that is about to replace the state database.
     package var incomingStateDatabase: String { stateDatabase + ".incoming" }
     package var history: String { member + "/history" }
@@ -112,7 +116,7 @@ package final class DataDirectory {
                 "cannot write to member directory: \(member): \(FileOperations.errorText(errno)); "
                     + "grant this user read and write permission, or choose another --data-dir")
         }
-        for file in [log, log + "-wal", stateDatabase, stateDatabase + "-wal"] where FileOperations.exists(file) {
+        for file in databasesAndWALs where FileOperations.exists(file) {
             guard access(file, R_OK | W_OK) == 0 else {
                 throw .rejected(
                     "cannot write to \(file): \(FileOperations.errorText(errno)); it must belong to the user that the server runs as"
@@ -311,6 +315,6 @@ package final class DataDirectory {
         let database = member + "/snap/db"
         guard let bytes = FileOperations.size(database), !EtcdMarker.isMarker(database) else { return false }
         // A corrupt marker must not stop a member. bbolt's smallest file has four pages.
-        return !isInitialised || bytes > 4096
+        return !isInitialised || bytes > 4096 && !EtcdMarker.isStateDatabase(in: member)
     }
 }

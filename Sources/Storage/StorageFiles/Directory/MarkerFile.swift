@@ -14,8 +14,8 @@ package enum MarkerFile: String, CaseIterable {
     case provisional
     /// The running member has found corruption in the log, of which start-up reads only parts.
     case logCorrupt = "log-corrupt"
-    /// This release has bootstrapped or imported the cluster, which therefore changes to format 2 by itself.
-    case newCluster = "new-cluster"
+    /// The `LiteralBackfill` of `tree.db` has finished. No copy of that file says so, and each gets a backfill of its own.
+    case backfilled
     /// The directory belongs to `etcliteutl record`. A server would add revisions that the recorded cluster never had.
     case recording
     /// `tree.db` has pages that are neither in use nor free; see `Leftovers`.
@@ -41,10 +41,11 @@ package enum MarkerFile: String, CaseIterable {
 
     /// Marks a copy that keeps the member's identity like its source. The copy has a new log.
     package static func carryOver(from source: DataDirectory, to copy: DataDirectory) throws(StorageError) {
-        for marker in [diverged, forced, survivor, provisional, founding, newCluster, recording]
+        for marker in [diverged, forced, survivor, provisional, founding, recording]
         where marker.exists(in: source) {
             try marker.create(in: copy)
         }
+        try source.copyRestoreFiles(to: copy)
     }
 }
 

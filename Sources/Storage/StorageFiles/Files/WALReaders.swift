@@ -20,13 +20,16 @@ package enum WALReaders {
     /// processes in another container.
     package static func find(of database: String, writing: Bool = false) -> [Holder] {
         guard let inode = FileOperations.inode(database + "-shm") else { return [] }
+        // `3: POSIX  ADVISORY  READ 4409 fe:00:16220347 124 124`
+        let locks = (FileOperations.readSystemFile("/proc/locks") ?? "").split(separator: "\n")
+            .map { $0.split(separator: " ") }
+            .filter { $0.count >= 8 && $0[1] == "POSIX" && $0[5].hasSuffix(":\(inode)") }
         let ownPID = Int(getpid())
+        // Other file systems have the same inode numbers, and `stat` gives another device on an overlay. But this process
+        // has the database open, so it holds a lock on the same file.
+        let files = Set(locks.filter { Int($0[4]) == ownPID }.map { $0[5] })
         var pids: [Int] = []
-        // `3: POSIX  ADVISORY  READ 4409 fe:00:16220347 124 124`. The device is ignored, because overlay file systems report a
-        // different one.
-        for line in (FileOperations.readSystemFile("/proc/locks") ?? "").split(separator: "\n") {
-            let fields = line.split(separator: " ")
-            guard fields.count >= 8, fields[1] == "POSIX", fields[5].hasSuffix(":\(inode)") else { continue }
+        for fields in locks where files.contains(fields[5]) {
             guard let pid = Int(fields[4]), pid != ownPID, !pids.contains(pid), let first = Int(fields[6]) else {
                 continue
             }

@@ -94,6 +94,9 @@ package final class FlushWorker: @unchecked Sendable {
     /// The nanoseconds of work that the compaction is still owed for the last flush.
     private var compactionDebt: Int64 = 0
     private static let maxCompactionDebt: Int64 = 1_000_000_000
+    /// Whether the last step of the backfill has stalled. The next flush triggers another attempt.
+    private var isBackfillStalled = false
+    private var isBackfilling: Bool { store.isBackfilling && !isBackfillStalled }
     private var vacuumPages = StepSize(1...256)
     package let vacuumWaiters = VacuumWaiters()
     package let eraser: StateEraser
@@ -118,6 +121,7 @@ package final class FlushWorker: @unchecked Sendable {
         compactionReport = CompactionReport(compacted: store.state.revisions.compacted)
         self.settings = settings
         self.host = host
+        store.deferBackfill(in: settings.directory)
         publishSize()
         if store.quotaRecord?.isExempt == true { exemptFromCap() }
     }
@@ -247,6 +251,7 @@ package final class FlushWorker: @unchecked Sendable {
         case .write(let buffer):
             guard try write(buffer) else { return false }
             try compact(afterFlushOf: host.monotonic - writeStart)
+            try backfill()
             try vacuumStep(isIdle: false)
             try checkpoint(force: durabilityTarget != nil)
         case .makeDurable(let index):
@@ -321,6 +326,7 @@ package final class FlushWorker: @unchecked Sendable {
             needsVacuum = true
         }
         if isCompacting { return }
+        if isBackfilling, vacuumWaiters.isEmpty, !eraser.isPending { return try backfill() }
         if hasCachedPages, !isVacuuming, vacuumWaiters.isEmpty {
             store.releaseCacheMemory()
             host.releaseMemory()
@@ -355,7 +361,7 @@ package final class FlushWorker: @unchecked Sendable {
     private var waitMilliseconds: Int? {
         if !vacuumWaiters.isEmpty || eraser.isRunning { return 1 }
         if retriesCheckpoint { return FlushWorker.retryMilliseconds }
-        if isVacuuming || isCompacting { return 1 }
+        if isVacuuming || isCompacting || isBackfilling { return 1 }
         if hasPinnedRows || eraser.isPending { return FlushWorker.retryMilliseconds }
         if hasCachedPages { return FlushWorker.pauseMilliseconds }
         return needsVacuum ? FlushWorker.vacuumDelayMilliseconds : nil
@@ -402,6 +408,20 @@ package final class FlushWorker: @unchecked Sendable {
             // The next flush triggers another attempt.
             isCompacting = false
         } catch { throw error }
+    }
+
+    private func backfill() throws(StorageError) {
+        guard store.isBackfilling else { return }
+        do throws(StorageError) {
+            try store.backfillStep()
+            isBackfillStalled = false
+        } catch {
+            guard error.writeStall != nil else { throw error }
+            isBackfillStalled = true
+        }
+        needsVacuum = true
+        hasCachedPages = true
+        try checkpoint(force: false)
     }
 
     /// Runs one step of returning free pages and the WAL's space to the file system.
@@ -457,6 +477,7 @@ package final class FlushWorker: @unchecked Sendable {
             store = try StateWriter(path, maxV2Events: settings.maxV2Events)
             store.onCheckpoint = onCheckpoint
             store.history = history
+            store.deferBackfill(in: directory)
             try store.assessQuota(capBytes: settings.capBytes)
             try store.measureSize()
         } catch {
@@ -489,9 +510,6 @@ package final class FlushWorker: @unchecked Sendable {
             if isLong { host.logEvent(.largeDeletionStarted(keys: deletedKeys)) }
         }
         if isExemptFromCap { store.quotaRecord?.isExempt = true }
-        if buffer.state.format > store.state.format {
-            store.mayHaveImportedRows = MarkerFile.newCluster.exists(in: settings.directory)
-        }
         var removedHash = StateHash()
         let result = try attempt { () throws(StorageError) in
             let start = host.monotonic

@@ -1,3 +1,4 @@
+import Archiving
 import History
 import HistoryStore
 import StateStore

@@ -1,3 +1,4 @@
+import Archiving
 import Codec
 import HistoryStore
 import Members
@@ -419,7 +420,7 @@ package final class ArchiveSimulation {
     private func runUntilIdle() throws {
         var idleRounds = 0
         for _ in 0..<300 {
-            now += Archiver.stepInterval
+            now += HistorySettings.stepInterval
             idleRounds += 1
             for (member, cluster) in random.shuffled(members) {
                 try step(member, of: cluster)

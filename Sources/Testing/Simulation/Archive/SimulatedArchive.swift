@@ -1,3 +1,4 @@
+import Archiving
 import HistoryStore
 import StateStore
 import StorageFiles

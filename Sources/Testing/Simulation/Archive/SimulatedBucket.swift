@@ -1,4 +1,4 @@
-import HistoryStore
+import Archiving
 import StateStore
 import StorageFiles
 
@@ -21,7 +21,8 @@ final class SimulatedBucket: ArchiveStore, @unchecked Sendable {
     static let remote = SimulatedArchiver.volume + "/bucket"
 
     let path: String = SimulatedBucket.remote
-    let kind: ArchiveStoreKind = .remote
+    let label: String = "remote"
+    let hasRecords: Bool = true
     /// The share of requests that fail. It is 0 while a checker reads.
     var failurePercent = 0.0
     /// Gets each fault, with the path that it concerns.

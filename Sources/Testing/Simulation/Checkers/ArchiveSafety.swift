@@ -1,5 +1,5 @@
+import Archiving
 import Codec
-import HistoryStore
 import Raft
 import StateStore
 import StorageFiles

@@ -1,3 +1,4 @@
+import Archiving
 import Codec
 import HistoryStore
 import Raft

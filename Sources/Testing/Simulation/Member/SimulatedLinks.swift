@@ -48,7 +48,7 @@ final class SimulatedLinks: PeerNetwork {
     /// Checks the peer's handshake unless it is connected. Returns false if the replica rejects it.
     func accept(_ peer: MemberID, by replica: Replica) -> Bool {
         guard connectedAt[peer] == nil else { return true }
-        let program = MemberProgram(etcdVersion: "3.4.23")
+        let program = world.settings.configuration(of: peer).program
         guard replica.peers.checkHandshake(of: peer, running: program) == nil else {
             // All members support the same formats, so the peer has been removed.
             world.count("handshakes of removed members")

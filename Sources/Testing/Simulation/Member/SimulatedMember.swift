@@ -229,6 +229,7 @@ extension SimulationSettings {
         configuration.heartbeatMilliseconds = core.heartbeatMilliseconds
         configuration.electionMilliseconds = core.electionMilliseconds
         configuration.coreSettings = core
+        configuration.program.release = formatChange == .atStart ? "1.5.0" : "1.4.0"
         if let limit = maxForwardsPerIncarnation { configuration.machineSettings.maxForwardsPerIncarnation = limit }
         configuration.snapshotCount = entriesBetweenCompactions
         configuration.retainedEntries = entriesKept

@@ -33,6 +33,17 @@ final class SimulatedReadPool: DetachedReads {
         }
     }
 
+    /// Tries a first step as a connection loop does, with so few pages that it often has to leave it to the pool.
+    func stepOnLoop(_ cursor: ReadCursor, _ file: RevisionReader, maxPages: Int32) throws(StorageError)
+        -> RevisionReader.Step?
+    {
+        try file.beginRead()
+        file.releaseCache()
+        let step: RevisionReader.Step? = file.stepWithoutWaiting(cursor, maxPages: maxPages)
+        loop.world.count(step == nil ? "reads that missed on the loop" : "reads on the loop")
+        return step
+    }
+
     /// Passes what a read has counted to the state machine, possibly after the keys have changed again.
     func deliver(_ counts: BucketCounts) {
         if counts.isEmpty { return }

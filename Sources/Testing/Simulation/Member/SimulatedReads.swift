@@ -42,7 +42,9 @@ final class SimulatedReads: V3ReadHost {
         cursor.pageLimit = RangeLimit(keys: 1 + loop.random.below(6))
         var check = cursor.pin as? ReadCheck
         pool.run { [world, loop, pool] (file) throws(StorageError) in
-            let (page, counts) = try file.step(cursor)
+            let early =
+                isFirst && number % 3 == 0 ? try pool.stepOnLoop(cursor, file, maxPages: Int32(number % 4)) : nil
+            let (page, counts) = if let early { early } else { try file.step(cursor) }
             pool.deliver(counts)
             if let wrong = check?.findWrongResult(after: page) {
                 world.checks.report(

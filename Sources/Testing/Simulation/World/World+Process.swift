@@ -38,8 +38,7 @@ extension World {
             do {
                 try FileOperations.makeDirectories(host.directory.member)
                 try host.directory.createLog(
-                    of: host.id, in: World.cluster, initialMembers: members,
-                    isNewCluster: settings.formatChange == .atStart)
+                    of: host.id, in: World.cluster, initialMembers: members)
             } catch {
                 checks.report("bootstrap", "\(error)")
             }

@@ -27,9 +27,7 @@ package struct CommandError: Error, Equatable {
     }
 
     /// The format of the v2 key commands: `Error:` and two spaces.
-    init(error: String, status: Int32) {
-        self.init(lines: "Error:  \(error)", status: status)
-    }
+    init(error: String) { self.init(lines: "Error:  \(error)") }
 
     /// The same format for a failed request, followed by the list of attempts if every endpoint was tried.
     init(_ failure: any Error, status: Int32 = serverError) {

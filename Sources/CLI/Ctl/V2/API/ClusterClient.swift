@@ -101,6 +101,7 @@ package struct ClusterClient: Sendable {
             } catch let error as HTTPClientError {
                 if case .timedOut(.total, _) = error { throw ClusterError.deadlineExceeded }
                 attempts.append(Self.attempt(error, at: endpoint))
+                attempts[attempts.count - 1].wasDropped = !error.isConnectFailure
                 // A request that was never sent can be retried elsewhere, even if it is not idempotent.
                 if isWrite, !error.isConnectFailure { break }
             } catch let attempt as ClusterError.Attempt {
@@ -162,6 +163,26 @@ package struct ClusterClient: Sendable {
             maxBodyBytes: Self.maxBodyBytes)
     }
 
+    private var readHeaders: HTTPClientHeaders {
+        var headers: HTTPClientHeaders = ["User-Agent": "etclitectl"]
+        if let authorization { headers.append("Authorization", authorization) }
+        return headers
+    }
+
+    /// Sends a watch to the endpoint that responded last. Returns the head of its response if no event has followed
+    /// that within `duration`, and nil after any other outcome.
+    package func head(ofIdle watch: ClusterRequest, for duration: Duration) async -> HTTPClientResponseHead? {
+        let endpoint = endpoints[preferred]
+        let request = HTTPClientRequest(
+            method: "GET", url: endpoint.with(target: watch.target(below: endpoint.target)), headers: readHeaders,
+            deadlines: HTTPClientDeadlines(total: duration))
+        return try? await http.withResponse(to: request) { head, body -> HTTPClientResponseHead? in
+            var body = body
+            do { _ = try await body.next() } catch HTTPClientError.timedOut { return head }
+            return nil
+        }
+    }
+
     /// Streams a response of any length to `consume`. Tries the next endpoint only after a failure to connect.
     ///
     /// - Throws: `ClusterError`, or any error that `consume` throws.
@@ -171,11 +192,10 @@ package struct ClusterClient: Sendable {
         var attempts: [ClusterError.Attempt] = []
         let first = await healthiestEndpoint() ?? 0
         for endpoint in endpoints[first...] + endpoints[..<first] {
-            var headers: HTTPClientHeaders = ["User-Agent": "etclitectl"]
-            if let authorization { headers.append("Authorization", authorization) }
             do {
                 return try await http.withResponse(
-                    to: HTTPClientRequest(method: "GET", url: endpoint.with(target: path), headers: headers), consume)
+                    to: HTTPClientRequest(method: "GET", url: endpoint.with(target: path), headers: readHeaders),
+                    consume)
             } catch let error as HTTPClientError {
                 attempts.append(Self.attempt(error, at: endpoint))
                 guard error.isConnectFailure else { break }

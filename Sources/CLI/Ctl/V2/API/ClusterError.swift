@@ -5,6 +5,8 @@ enum ClusterError: Error, Equatable, CustomStringConvertible {
         let text: String
         /// True if the endpoint was unreachable. Determines the exit status of a failed sync.
         var isConnectionError = false
+        /// True if the endpoint accepted the connection, but sent no HTTP response.
+        var wasDropped: Bool = false
     }
 
     /// Every endpoint failed.
@@ -60,5 +62,21 @@ package enum UnexpectedResponse: Error, Equatable, CustomStringConvertible {
         case .invalidJSON:
             "client: response is invalid json. The endpoint is probably not valid etcd cluster endpoint"
         }
+    }
+}
+
+extension Error {
+    /// Whether a v2 request has failed at an endpoint, so that another one, or a later attempt, may succeed.
+    package var isV2Outage: Bool {
+        switch self as? ClusterError {
+        case .unavailable, .notRetried: true
+        case .deadlineExceeded, .noEndpoints, nil: false
+        }
+    }
+
+    /// Whether a v2 request has found no endpoint that speaks HTTP/1.1, and one that drops it, as a port for gRPC does.
+    package var isV2Unanswered: Bool {
+        guard case .unavailable(let attempts) = self as? ClusterError else { return false }
+        return attempts.contains(where: \.wasDropped) && attempts.allSatisfy { $0.wasDropped || $0.isConnectionError }
     }
 }

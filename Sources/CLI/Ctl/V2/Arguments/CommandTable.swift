@@ -99,6 +99,7 @@ enum CommandTable {
             Flag("backup-dir", kind: .string(), usage: "Path to the backup dir"),
             Flag("backup-wal-dir", kind: .string(), usage: "Path to the backup wal dir"),
             Flag("with-v3", kind: .bool, usage: "Backup v3 backend data"),
+            Flag("bump-revision", kind: .string(), usage: BackupCommand.bumpUsage),
         ], action: .v2(BackupCommand.run))
 
     /// Not in etcdctl. Shared with API 3.

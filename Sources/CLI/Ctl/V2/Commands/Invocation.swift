@@ -15,9 +15,7 @@ package struct Invocation: Sendable {
 
     /// - Throws: `CommandError` ("key required").
     func key() throws(CommandError) -> String {
-        guard let key = arguments.first else {
-            throw CommandError(error: "key required", status: CommandError.badArguments)
-        }
+        guard let key = arguments.first else { throw CommandError(error: "key required") }
         return key
     }
 
@@ -27,9 +25,7 @@ package struct Invocation: Sendable {
     func value() throws(CommandError) -> [UInt8] {
         if let argument = arguments.dropFirst().first { return ByteText.bytes(argument) }
         let input = try console.readInput()
-        guard !input.isEmpty else {
-            throw CommandError(error: "value required", status: CommandError.badArguments)
-        }
+        guard !input.isEmpty else { throw CommandError(error: "value required") }
         return input
     }
 

@@ -21,9 +21,7 @@ enum WatchCommands {
         var command = invocation.arguments[...]
         let key = command.popFirst()
         if command.first == "--" { command.removeFirst() }
-        guard let key, !command.isEmpty else {
-            throw CommandError(error: "key and command to exec required", status: CommandError.badArguments)
-        }
+        guard let key, !command.isEmpty else { throw CommandError(error: "key and command to exec required") }
         invocation.context.exitOnInterrupt()
         try await forEachEvent(of: key, invocation, client) { response in
             guard !response.node.isDirectory else {
@@ -35,7 +33,7 @@ enum WatchCommands {
             environment["ETCD_WATCH_MODIFIED_INDEX"] = String(response.node.modifiedIndex)
             environment["ETCD_WATCH_KEY"] = ByteText.text(response.node.key.utf8)
             environment["ETCD_WATCH_VALUE"] = ByteText.text(response.node.value.utf8)
-            if let reason = await ChildProcess.start(Array(command), environment: environment) {
+            if let reason = await ChildProcess.run(Array(command), environment: environment, awaitsExit: false)?.text {
                 throw CommandError(text: reason, status: CommandError.badArguments)
             }
             return true

@@ -15,12 +15,10 @@ extension V3 {
         /// - Parameter own: Those of `commands` that etcd's program lacks.
         func application(_ commands: [Command], own: [Command]) -> String {
             let shared = commands.filter { $0.isSupported && !own.map(\.name).contains($0.name) }
-            let rows = shared.flatMap { Self.rows(of: $0, path: $0.name) } + [("help", "Help about any command")]
+            let rows = shared.flatMap { Self.rows(of: $0) } + [("help", "Help about any command")]
             var list = Self.aligned(rows.sorted { $0.0 < $1.0 }, indent: "\t")
             if !own.isEmpty {
-                list +=
-                    "\nCOMMANDS OF ETCLITE:\n"
-                    + Self.aligned(own.flatMap { Self.rows(of: $0, path: $0.name) }, indent: "\t")
+                list += "\nCOMMANDS OF ETCLITE:\n" + Self.aligned(own.flatMap { Self.rows(of: $0) }, indent: "\t")
             }
             return """
                 NAME:
@@ -69,9 +67,9 @@ extension V3 {
 
         static func help(for name: String) -> Flag { Flag("help", "h", kind: .bool, usage: "help for \(name)") }
 
-        private static func rows(of command: Command, path: String) -> [(String, String)] {
-            guard case .group(let members) = command.action else { return [(path, command.usage)] }
-            return members.filter(\.isSupported).map { ("\(path) \($0.name)", $0.usage) }
+        private static func rows(of command: Command) -> [(String, String)] {
+            guard case .group(let members) = command.action else { return [(command.name, command.usage)] }
+            return members.filter(\.isSupported).map { ("\(command.name) \($0.name)", $0.usage) }
         }
 
         private static func flags(_ flags: [Flag]) -> String {

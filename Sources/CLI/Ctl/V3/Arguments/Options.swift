@@ -45,7 +45,7 @@ extension V3 {
             Flag("endpoints", kind: .strings, placeholder: "[\(defaultEndpoint)]", usage: "gRPC endpoints"),
             Flag(
                 "etcd-version", kind: .string(default: EtcdRelease.standard.rawValue),
-                usage: "print the version and the columns of this release of etcd's tools (3.5, 3.6, 3.7)"),
+                usage: "print the version and the columns of this release of etcd's tools (3.4, 3.5, 3.6, 3.7)"),
             Flag("hex", kind: .bool, usage: "print byte strings as hex encoded strings"),
             Flag(
                 "insecure-discovery", kind: .boolDefaultTrue,
@@ -97,7 +97,7 @@ extension V3 {
             }
             values = flags
             guard let release = EtcdRelease(version: flags.string("etcd-version")) else {
-                throw CommandError(usage: "--etcd-version must be 3.5, 3.6 or 3.7")
+                throw CommandError(usage: "--etcd-version must be 3.4, 3.5, 3.6 or 3.7")
             }
             self.release = release
             let formatName = flags.string("write-out")

@@ -221,7 +221,7 @@ extension V3 {
                 bool(
                     "skip-hash-check", "Ignore snapshot integrity hash value (required if copied from data directory)"),
                 text("initial-memory-map-size", "No effect: it tunes bbolt", default: "0"),
-                text("bump-revision", "How much to increase the latest revision after restore", default: "0"),
+                text("bump-revision", BackupCommand.bumpUsage),
                 bool(
                     "mark-compacted",
                     "Mark the latest revision after restore as the point of scheduled compaction"
@@ -320,11 +320,9 @@ extension V3 {
         private static func rangeFlags(_ verb: String) -> [Flag] {
             [
                 Flag("prefix", kind: .bool, usage: "\(verb) a prefix permission"),
-                Flag(
-                    "from-key", kind: .bool,
-                    usage:
-                        "\(verb) a permission of keys that are greater than or equal to the given key using byte compare"
-                ),
+                bool(
+                    "from-key",
+                    "\(verb) a permission of keys that are greater than or equal to the given key using byte compare"),
             ]
         }
 
@@ -369,11 +367,10 @@ extension V3 {
 
         private static func workloadFlags(_ subject: String, _ name: String? = nil) -> [Flag] {
             [
-                Flag(
-                    "load", kind: .string(default: "s"),
-                    usage:
-                        "The \(subject) check's workload model. Accepted workloads: s(small), m(medium), l(large), xl(xLarge)"
-                ),
+                text(
+                    "load",
+                    "The \(subject) check's workload model. Accepted workloads: s(small), m(medium), l(large), xl(xLarge)",
+                    default: "s"),
                 Flag(
                     "prefix", kind: .string(default: "/etcdctl-check-\(name ?? subject)/"),
                     usage: "The prefix for writing the \(subject) check's keys."),

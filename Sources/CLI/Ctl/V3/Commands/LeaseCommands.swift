@@ -8,10 +8,8 @@ import SwiftProtobuf
 extension V3 {
     enum LeaseCommands {
         @Sendable static func grant(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else {
-                throw CommandError(usage: "lease grant command needs TTL argument")
-            }
-            let seconds = try Int64(parsing: invocation.arguments[0]) { CommandError(usage: "bad TTL (\($0))") }
+            let text: String = try invocation.singleArgument("lease grant command needs TTL argument")
+            let seconds = try Int64(parsing: text) { CommandError(usage: "bad TTL (\($0))") }
             let response = try await call(
                 .leaseGrant, .with { $0.ttl = seconds }, with: invocation.connect(), prefix: "failed to grant lease")
             let id = response.id

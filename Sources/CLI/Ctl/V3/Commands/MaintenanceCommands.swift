@@ -75,10 +75,8 @@ extension V3 {
         }
 
         @Sendable static func moveLeader(_ invocation: Invocation) async throws {
-            guard invocation.arguments.count == 1 else {
-                throw CommandError(usage: "move-leader command needs 1 argument")
-            }
-            let target = try UInt64(parsing: invocation.arguments[0], radix: 16) { CommandError(usage: $0) }
+            let text: String = try invocation.singleArgument("move-leader command needs 1 argument")
+            let target = try UInt64(parsing: text, radix: 16) { CommandError(usage: $0) }
             let client = try await invocation.connect()
             for endpoint in client.endpoints {
                 let member = client.at(endpoint)

@@ -15,9 +15,7 @@ extension V3 {
         @Sendable static func run(_ invocation: Invocation) async throws {
             let flags = invocation.flags
             let text = flags.optionalString
-            guard invocation.arguments.count == 1 else {
-                throw CommandError(usage: "make-mirror takes one destination argument")
-            }
+            try invocation.requireArguments(1, "make-mirror takes one destination argument")
             guard !flags.bool("no-dest-prefix") || text("dest-prefix") == nil else {
                 throw CommandError(
                     usage: "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")

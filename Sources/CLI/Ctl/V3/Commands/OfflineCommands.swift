@@ -10,8 +10,9 @@ extension V3 {
             }
             invocation.console.startProgress("hashing")
             let snapshot = try SavedSnapshot(invocation.arguments[0])
+            let unchecked = try snapshot.checkDigest()
             let found = try snapshot.hash(revision: invocation.flags.int("rev"))
-            for notice in snapshot.notices { invocation.console.errorLine("note: \(notice)") }
+            for notice in snapshot.notices + unchecked { invocation.console.errorLine("note: \(notice)") }
             let row = ["\(found.hash)", "\(found.revision)", "\(found.compacted)"]
             try invocation.printer.print(
                 simple: { $0.add(rows: [row]) },

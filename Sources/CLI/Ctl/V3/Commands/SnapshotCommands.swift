@@ -107,8 +107,8 @@ extension V3 {
 
             /// The download is about to replace what may be the last good snapshot.
             private func verifyDigest(of file: String) throws {
-                var problem: String? = (FileOperations.size(file) ?? 0) % 512 == 0 ? "sha256 checksum not found" : nil
-                do { try SnapshotDigest.verify(file) } catch { problem = "\(error)" }
+                var problem: String? = SnapshotDigest.isPresent(in: file) ? nil : "sha256 checksum not found"
+                do { try SnapshotDigest.verify(file) } catch { problem = problem ?? "\(error)" }
                 guard let problem else { return }
                 throw saveError("\(problem); \(path) is unchanged, so try again")
             }
@@ -131,8 +131,9 @@ extension V3 {
             let path = try invocation.singleArgument("snapshot status requires exactly one argument")
             invocation.console.startProgress("verifying the snapshot")
             let snapshot = try SavedSnapshot(path)
+            let unchecked = try snapshot.checkDigest()
             let found = try snapshot.status()
-            for notice in snapshot.notices { invocation.console.errorLine("note: \(notice)") }
+            for notice in snapshot.notices + unchecked { invocation.console.errorLine("note: \(notice)") }
             if found.nodes > 0 {
                 invocation.console.errorLine(
                     "note: only v3 keys are counted; the number of v2 keys and directories in this backup is \(found.nodes)"
@@ -165,14 +166,9 @@ extension V3 {
                     advertised: flags.string("initial-advertise-peer-urls"))
             } catch { throw CommandError(v3: error.text) }
             let urls = members.peerURLs ?? []
-            guard let revisionBump = UInt64(flags.string("bump-revision")) else {
-                throw CommandError(
-                    v3: "--bump-revision: \(flags.string("bump-revision")) is not a non-negative integer")
-            }
             var plan = Restore(
-                name: name, peerURLs: urls, otherMembers: members.otherMembers,
-                token: flags.string("initial-cluster-token"),
-                indexBump: revisionBump)
+                name: name, peerURLs: urls, otherMembers: members.otherMembers, bump: try flags.revisionBump())
+            plan.token = flags.string("initial-cluster-token")
             plan.marksCompacted = flags.bool("mark-compacted")
             plan.walDirectory = flags.optionalString("wal-dir")
             plan.skipsDigest = flags.bool("skip-hash-check")
@@ -181,12 +177,6 @@ extension V3 {
             let builder = try DirectoryBuilder(directory)
             invocation.console.startProgress("restoring the snapshot")
             let snapshot = try SavedSnapshot(path, scratchParent: builder.scratch)
-            guard plan.skipsDigest || !snapshot.lacksDigest else {
-                throw CommandError(
-                    v3:
-                        "snapshot missing hash but --skip-hash-check=false; if \(path) comes from a data directory, add --skip-hash-check"
-                )
-            }
             let report = try withExtendedLifetime(snapshot) {
                 try plan.run(snapshot.path, with: builder)
             }
@@ -195,9 +185,9 @@ extension V3 {
                 "restored snapshot \(path), made at index \(report.backup.applied.index) of member \(report.backup.member), to \(directory)"
             )
             invocation.console.errorLine(
-                "added member \(report.identity.member) [\(urls.joined(separator: " "))] to cluster \(report.identity.cluster)"
+                "added member \(report.member.identity.member) [\(urls.joined(separator: " "))] to cluster \(report.member.identity.cluster)"
             )
-            if snapshot.isDoubtful { throw Backup.doubt(about: directory) }
+            if snapshot.isDoubtful || report.isDoubtful { throw Backup.doubt(about: directory) }
         }
     }
 }

@@ -34,7 +34,7 @@ extension V3 {
             request.success = try readSection("success requests (get, put, del):", operation)
             request.failure = try readSection("failure requests (get, put, del):", operation)
             let response = try await client.call(.transaction, request)
-            try invocation.printer.print(transaction: response, withOldNames: !invocation.context.program.isOfEtcd)
+            try invocation.printer.print(transaction: response, as: invocation.options.release)
         }
 
         /// Parses a `get`, `put` or `del` line, which accepts the same flags as the command.

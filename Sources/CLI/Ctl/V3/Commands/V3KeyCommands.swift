@@ -15,15 +15,22 @@ extension V3 {
                 moreDefaults: fallback == nil ? [] : ["127.0.0.1:4001"])
             let user = try invocation.credentials()
             let response: Etcdserverpb_RangeResponse
+            var authenticated = client
             do {
-                response = try await client.authenticated(as: user).call(.range, request)
+                authenticated = try await client.authenticated(as: user)
+                response = try await authenticated.call(.range, request)
             } catch CallError.invalidResponse(let reason), CallError.rejected(CallError.unimplemented, let reason) {
                 // The server may have only the v2 API.
-                guard try await fallback?.printValue(from: client, as: user) != true else { return }
+                guard try await fallback?.printValue(from: client, as: user, revision: nil) != true else { return }
                 throw CallError.invalidResponse(reason)
             }
             // The v2 command ignores a second operand, which is the end of a range here.
-            if response.kvs.isEmpty, try await fallback?.printValue(from: client, as: user) == true { return }
+            if response.kvs.isEmpty,
+                try await fallback?.printValue(from: authenticated, as: user, revision: response.header.revision)
+                    == true
+            {
+                return
+            }
             var printer = invocation.printer
             if flags.bool("print-value-only") {
                 guard printer.format == .simple else {

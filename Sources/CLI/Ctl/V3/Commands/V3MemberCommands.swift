@@ -114,8 +114,7 @@ extension V3 {
         }
 
         private static func id(_ invocation: Invocation) throws(CommandError) -> UInt64 {
-            guard invocation.arguments.count == 1 else { throw CommandError(usage: "member ID is not provided") }
-            return try UInt64(parsing: invocation.arguments[0], radix: 16) {
+            try UInt64(parsing: invocation.singleArgument("member ID is not provided"), radix: 16) {
                 CommandError(usage: "bad member ID arg (\($0)), expecting ID in Hex")
             }
         }

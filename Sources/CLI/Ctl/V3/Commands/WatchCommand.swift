@@ -73,17 +73,15 @@ extension V3 {
                     usage: "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=\(GoFormat.quoted(end))")
             }
             if invocation.flags.bool("interactive") { return try await runInteractively(invocation) }
-            var job = try makeJob(
-                invocation.words, invocation.operands, environment, client: await invocation.connect())
+            var job = try makeJob(invocation.words, environment, client: await invocation.connect())
             try await job.run(invocation)
             throw CommandError(v3: "watch is canceled by the server", status: CommandError.interrupted)
         }
 
-        /// - Parameter operands: The operands of `words`, as bytes.
         static func makeJob(
-            _ words: ParsedWords, _ operands: [[UInt8]], _ environment: [String: String], client: Client
+            _ words: ParsedWords, _ environment: [String: String], client: Client
         ) throws(CommandError) -> WatchJob {
-            var keys = Array(operands.prefix(words.operandsBeforeDashes ?? operands.count))
+            var keys: [[UInt8]] = words.flags.arguments.prefix(words.operandsBeforeDashes ?? .max).map(ByteText.bytes)
             let program = Array(words.flags.arguments.dropFirst(keys.count))
             guard words.operandsBeforeDashes == nil || !program.isEmpty else {
                 throw CommandError(usage: "bad number of arguments (found separator --, but no commands)")
@@ -132,8 +130,7 @@ extension V3 {
                     let texts = words.dropFirst().map { ByteText.text($0) }
                     do {
                         let parsed = try LongFlagParser(flags: CommandTable.watchFlags).parse(texts)
-                        let operands = parsed.operandPositions.map { words[$0 + 1] }
-                        let job = try makeJob(parsed, operands, invocation.context.environment, client: client)
+                        let job = try makeJob(parsed, invocation.context.environment, client: client)
                         running.append(job.runInBackground(invocation))
                     } catch let error as FlagError {
                         throw CommandError(usage: error.text)

@@ -51,12 +51,9 @@ private func goLiteral(_ literal: ArraySlice<UInt8>) -> [UInt8] {
 
 extension Etcdserverpb_TxnResponse {
     /// Go wraps each oneof in another object.
-    ///
-    /// - Parameter withOldNames: Repeats each response under the name of etcdctl 3.4, which docs/stability.md promises
-    ///   to the scripts of `etclitectl`.
-    func goJSON(withOldNames: Bool) -> String {
+    func goJSON(of release: V3.EtcdRelease) -> String {
         func wrapped(_ json: String, _ name: String, _ oldName: String) -> String {
-            #"{"Response":{"\#(name)":\#(json)\#(withOldNames ? ",\"\(oldName)\":\(json)" : "")}}"#
+            #"{"Response":{"\#(release == .v34 ? oldName : name)":\#(json)}}"#
         }
         var rest = self
         rest.responses = []
@@ -66,8 +63,7 @@ extension Etcdserverpb_TxnResponse {
             case .responsePut(let put): wrapped(put.goJSON, "response_put", "ResponsePut")
             case .responseDeleteRange(let deletion):
                 wrapped(deletion.goJSON, "response_delete_range", "ResponseDeleteRange")
-            case .responseTxn(let transaction):
-                wrapped(transaction.goJSON(withOldNames: withOldNames), "response_txn", "ResponseTxn")
+            case .responseTxn(let transaction): wrapped(transaction.goJSON(of: release), "response_txn", "ResponseTxn")
             case nil: "{}"
             }
         }

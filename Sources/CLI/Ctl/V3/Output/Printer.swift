@@ -70,7 +70,7 @@ extension V3.Printer {
         try print(message, simple: { add(result, to: &$0) }, fields: { addFields(result, to: &$0) })
     }
 
-    func print(transaction: Etcdserverpb_TxnResponse, withOldNames: Bool) throws(CommandError) {
+    func print(transaction: Etcdserverpb_TxnResponse, as release: V3.EtcdRelease) throws(CommandError) {
         try print(
             simple: { lines in
                 lines.add(transaction.succeeded ? "SUCCESS" : "FAILURE")
@@ -84,7 +84,7 @@ extension V3.Printer {
                 lines.add("\"Succeeded\" : \(transaction.succeeded)")
                 for operation in transaction.responses { addFields(operation.response, to: &lines) }
             },
-            json: { transaction.goJSON(withOldNames: withOldNames) }, protobuf: { transaction.protobuf })
+            json: { transaction.goJSON(of: release) }, protobuf: { transaction.protobuf })
     }
 
     private func add(_ result: Etcdserverpb_ResponseOp.OneOf_Response?, to lines: inout V3.Lines) {

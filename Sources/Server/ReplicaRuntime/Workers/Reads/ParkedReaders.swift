@@ -23,14 +23,16 @@ final class ParkedReaders: @unchecked Sendable {
     }
 
     static let milliseconds: Int = 5
-    /// Where most reads miss, trying first only adds to their cost.
-    private static let nanosecondsAfterMiss: Int64 = 20_000_000
+    /// The pause after a miss, which doubles while the misses go on. Trying first then only adds cost, and each miss can
+    /// start a read, which blocks if a hanging device has filled its queue.
+    private static let pauseNanoseconds: ClosedRange<Int64> = 20_000_000...1_280_000_000
 
     private let returned: Condition = Condition()
     private var places: [Place] = []
     private var lastAttempt: MonotonicTime = .zero
     private var previousAttempt: MonotonicTime = .zero
     private var lastMiss: MonotonicTime = .zero
+    private var pause: Int64 = pauseNanoseconds.lowerBound
     private var isRecalled: Bool = false
 
     /// Whether the loops read so often that a parked reader saves more wake-ups than it costs.
@@ -38,7 +40,7 @@ final class ParkedReaders: @unchecked Sendable {
         let now: MonotonicTime = WallClock.monotonic
         return returned.withLock {
             !isRecalled && now - previousAttempt < Int64(Self.milliseconds) * 1_000_000
-                && now - lastMiss > Self.nanosecondsAfterMiss
+                && now - lastMiss > pause
         }
     }
 
@@ -81,7 +83,11 @@ final class ParkedReaders: @unchecked Sendable {
         guard let free else { return }
         body(free.reader)
         returned.notifyAll {
-            if !free.reader.isReading { lastMiss = now }
+            if !free.reader.isReading {
+                let isRepeated: Bool = now - lastMiss < pause + Self.pauseNanoseconds.lowerBound
+                pause = isRepeated ? min(2 * pause, Self.pauseNanoseconds.upperBound) : Self.pauseNanoseconds.lowerBound
+                lastMiss = now
+            }
             free.isBorrowed = false
         }
     }
