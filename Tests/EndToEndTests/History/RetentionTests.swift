@@ -45,7 +45,8 @@ struct RetentionTests {
             try #require(try client.putWithoutEcho("/key", "value \(number) " + value).isSuccess)
             if number % 5 == 4 { try #require(eventually { history.contains("value \(number) ") }) }
         }
-        #expect(eventually { history.bytes <= 3_000_000 && !history.bases.isEmpty }, "\(history.bytes) \(server.log)")
+        let hasShrunk = eventually { history.recordedBytes <= 3_000_000 && !history.bases.isEmpty }
+        #expect(hasShrunk, "\(history.listing) \(server.log)")
         #expect(history.contains("value 55 ") && !history.contains("value 0 "))
         // The archiver publishes its metrics only after it has removed the files.
         #expect(try eventually { try client.metric("etclite_history_oldest_index") ?? 0 > 0 })
@@ -102,7 +103,7 @@ struct RetentionTests {
         let client = server.client()
         let history = HistoryFiles(of: server)
         for _ in 0..<100 { try #require(try client.putWithoutEcho("/key", value).isSuccess) }
-        try #require(eventually { history.bytes > 4 << 20 })
+        try #require(eventually { history.recordedBytes > 4 << 20 })
         var fillers: [String] = []
         // The member returns the space of its log and WALs meanwhile.
         func fillDisk() throws {
@@ -116,9 +117,9 @@ struct RetentionTests {
         }
         let hasShrunk = try eventually {
             try fillDisk()
-            return history.bytes <= 4 << 20
+            return history.recordedBytes <= 4 << 20
         }
-        #expect(hasShrunk)
+        #expect(hasShrunk, history.listing)
         let hasGap = try eventually {
             try fillDisk()
             try #require(try client.put("/key", "lost").isSuccess)

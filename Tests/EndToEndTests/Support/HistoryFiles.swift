@@ -19,6 +19,9 @@ struct HistoryFiles {
     var open: [String] { names.filter { $0.contains("open") && $0.hasSuffix(".db") } }
     var bases: [String] { names.filter { $0.hasPrefix("base-") && $0.contains(/\.db(\.zst)?$/) } }
     var bytes: Int { names.reduce(0) { $0 + Files.size(path + "/" + $1) } }
+    /// The size that the budget limits. It leaves out the journal of the open segment, and the list of shortages.
+    var recordedBytes: Int { (closed + open + bases).reduce(0) { $0 + Files.size(path + "/" + $1) } }
+    var listing: Comment { "\(names.map { ($0, Files.size(path + "/" + $0)) })" }
 
     /// Decompresses as an operator would.
     func contents(of name: String) -> Data? {
