@@ -23,5 +23,13 @@ package struct Requester: Equatable, Sendable {
         }
     }
 
-    package var client: [UInt8] { user.map { $0 + [Requester.at] + address } ?? address }
+    package var client: [UInt8] {
+        guard let user else { return address }
+        var client: [UInt8] = []
+        client.reserveCapacity(user.count + 1 + address.count)
+        client += user
+        client.append(Requester.at)
+        client += address
+        return client
+    }
 }

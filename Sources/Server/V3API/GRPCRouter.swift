@@ -24,7 +24,7 @@ package final class GRPCRouter: GRPCResponder {
     private final class Client {
         let address: [UInt8]
         /// The last token, and its user as of an `authVersion`.
-        var token: (text: String, bytes: [UInt8]) = ("", [])
+        var token: (text: String, bearer: BearerToken?) = ("", nil)
         var user: (name: [UInt8], version: UInt64)?
 
         /// The memory budget does not count what an idle connection keeps. A JWT with an RSA key of 8,192 bits fits.
@@ -50,8 +50,8 @@ package final class GRPCRouter: GRPCResponder {
         guard let context = services?.context, context.publishHasUsers() else { return nil }
         let client = client(of: call)
         let version = context.replica.authVersion
-        if client.user?.version != version, !client.token.bytes.isEmpty {
-            client.user = context.gate.knownUser(of: client.token.bytes, from: client.address).map { ($0, version) }
+        if client.user?.version != version, let token = client.token.bearer {
+            client.user = context.gate.knownUser(of: token.header, from: client.address).map { ($0, version) }
         }
         return client.user?.name
     }
@@ -115,7 +115,7 @@ package final class GRPCRouter: GRPCResponder {
             call.responderState = client
         }
         if token != client.token.text {
-            client.token = (token, Array(token.utf8))
+            client.token = (token, BearerToken(header: Array(token.utf8)))
             client.user = nil
         }
         return client
@@ -124,7 +124,7 @@ package final class GRPCRouter: GRPCResponder {
     private func caller(of call: GRPCCall) -> Caller {
         let client = client(of: call)
         let caller = Caller(
-            address: client.address, commonName: call.commonName, token: client.token.bytes,
+            address: client.address, commonName: call.commonName, bearer: client.token.bearer,
             requiresLeader: call.requiresLeader)
         caller.apiVersion = call.clientAPIVersion
         caller.account = call.account

@@ -1,4 +1,5 @@
 import Auth
+import Background
 import EtcdProto
 import Foundation
 import MVCC
@@ -262,6 +263,44 @@ struct V3AuthorizerTests {
         #expect(
             !authorizer.needsCatchUp(
                 for: Caller(address: [], token: Array("\(SimpleToken.random()).\(replica.appliedIndex)".utf8))))
+    }
+
+    @Test("A simple token that the calls of a connection share is looked up for each of them")
+    func sharedSimpleTokenIsLookedUpAgain() {
+        let secret = SimpleToken.random()
+        let bearer = BearerToken(header: Array("Bearer \(secret).1".utf8))
+        func call() -> V3Error? {
+            error(Caller(address: [], commonName: [], bearer: bearer, requiresLeader: false), [9])
+        }
+        #expect(call() == .tokenInvalid)
+        replica.tokens[SimpleToken.digest(Array(secret.utf8))] = [7]
+        #expect(call() == nil)
+        replica.tokens = [:]
+        #expect(call() == .tokenInvalid)
+    }
+
+    @Test("A JWT that the calls of a connection share ends with its password, and when it expires")
+    func sharedJWTIsValidatedAgain() throws {
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let provider = try JWTProvider(method: "HS256", publicKey: nil, privateKey: [1], ttlSeconds: 1)
+        let worker = JWTWorker(provider, loop: loop, permits: FairSemaphore(limit: 1))
+        let authorizer = V3Authorizer(replica, hasher: PasswordHasher(loop: loop), jwt: worker)
+        let bearer = try #require(BearerToken(header: Array("a.b.c".utf8)))
+        func user() -> AuthName? {
+            let caller = Caller(address: [], commonName: [], bearer: bearer, requiresLeader: false)
+            try? authorizer.identify(caller)
+            return caller.identity?.user
+        }
+        #expect(user() == nil, "its signature has not been verified")
+        var claims = JWTProvider.Claims(username: "root", revision: 1, credential: BearerToken.passwordDigest([1]))
+        claims.exp = 1
+        bearer.verdict = .signed(claims)
+        #expect(user() == nil)
+        claims.exp = nil
+        bearer.verdict = .signed(claims)
+        #expect(user() == BuiltIn.root && user() == BuiltIn.root)
+        replica.changeV3Auth(.changePassword([2], of: BuiltIn.root), client: Array("root@@".utf8)) { _ in }
+        #expect(user() == nil)
     }
 
     @Test("A read result is withheld if the permission was lost during the read")

@@ -40,12 +40,14 @@ package struct SimpleTokenStore: Sendable {
     package mutating func user(_ digest: [UInt8], _ authStore: V3AuthStore, version: UInt64 = 0, at now: MonotonicTime)
         -> AuthName?
     {
-        guard let login = logins[digest], login.version <= version else { return nil }
+        guard let index = logins.index(forKey: digest) else { return nil }
+        let login = logins.values[index]
+        guard login.version <= version else { return nil }
         guard now < login.expiration, let user = authStore.user(login.user), user.password == login.password else {
-            logins[digest] = nil
+            logins.remove(at: index)
             return nil
         }
-        logins[digest]?.expiration = now + timeToLive
+        logins.values[index].expiration = now + timeToLive
         return login.user
     }
 

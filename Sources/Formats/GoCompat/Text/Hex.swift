@@ -13,8 +13,10 @@ package enum Hex {
     }
 
     /// Returns two digits for each byte.
+    @inlinable
     package static func encoded(_ bytes: some Sequence<UInt8>, uppercase: Bool = false) -> String {
         var text: [UInt8] = []
+        text.reserveCapacity(2 * bytes.underestimatedCount)
         for byte in bytes {
             text.append(digit(byte >> 4, uppercase: uppercase))
             text.append(digit(byte & 0xf, uppercase: uppercase))

@@ -1,7 +1,5 @@
 import Auth
-import Crypto
 import FoundationEssentials
-import GoCompat
 import MVCC
 import ReplicaCore
 import ReplicaRuntime
@@ -102,9 +100,7 @@ package final class V3Authorizer {
         guard backend.isV3AuthEnabled, caller.identity != nil, !caller.token.isEmpty else { return false }
         guard isCurrent(caller.identity) else { throw .tokenInvalid }
         // A simple token stays valid while it is used, and the client's other calls rely on that.
-        if jwt == nil, let token = SimpleToken(Self.withoutBearerPrefix(caller.token)) {
-            _ = backend.user(ofToken: token.digest)
-        }
+        if jwt == nil, let token = caller.bearer?.simple { _ = backend.user(ofToken: token.digest) }
         return true
     }
 
@@ -116,15 +112,15 @@ package final class V3Authorizer {
 
     // MARK: Authentication
 
-    /// Whether the call must wait for `verifyToken`. If the verdict on its JWT is known, the caller is given it
+    /// Whether the call must wait for `verifyToken`. If the verdict on its JWT is known, the token is given it
     /// instead.
     ///
     /// Every route asks this before it identifies a caller, and also while authentication is off, because a stream may
     /// still be open when it is turned on.
     package func needsVerification(_ caller: Caller) -> Bool {
-        guard let jwt, caller.tokenVerdict == nil, !caller.token.isEmpty else { return false }
-        caller.tokenVerdict = jwt.knownVerdict(on: Self.withoutBearerPrefix(caller.token))
-        return caller.tokenVerdict == nil
+        guard let jwt, let token = caller.bearer, token.verdict == nil else { return false }
+        token.verdict = jwt.knownVerdict(on: Array(token.bytes))
+        return token.verdict == nil
     }
 
     /// Verifies the signature of the caller's JWT, for a call that `needsVerification`.
@@ -134,8 +130,9 @@ package final class V3Authorizer {
     ///
     /// - Parameter completion: Called in a later tick, unless the caller cancels first.
     package func verifyToken(of caller: Caller, _ completion: @escaping () -> Void) {
-        jwt?.verify(Self.withoutBearerPrefix(caller.token), for: caller) { verdict in
-            caller.tokenVerdict = verdict
+        guard let jwt, let token = caller.bearer else { preconditionFailure("auth: only a JWT needs verification") }
+        jwt.verify(Array(token.bytes), for: caller) { verdict in
+            token.verdict = verdict
             completion()
         }
     }
@@ -143,15 +140,12 @@ package final class V3Authorizer {
     /// Sets the caller's identity, or nil if it has no credentials. A JWT that has not been verified is invalid.
     package func identify(_ caller: Caller) throws(V3Error) {
         caller.identity = nil
-        let token = Self.withoutBearerPrefix(caller.token)
-        guard !token.isEmpty else {
+        guard let token = caller.bearer, !token.bytes.isEmpty else {
             if !caller.commonName.isEmpty { caller.identity = identity(of: caller.commonName) }
             return
         }
         guard jwt != nil else {
-            guard let parts = SimpleToken(token), let user = backend.user(ofToken: parts.digest) else {
-                throw .tokenInvalid
-            }
+            guard let parts = token.simple, let user = backend.user(ofToken: parts.digest) else { throw .tokenInvalid }
             caller.identity = identity(of: user)
             return
         }
@@ -159,7 +153,7 @@ package final class V3Authorizer {
         var found = identity(of: AuthName(claims.username.utf8))
         found.revision = claims.revision
         if let credential = claims.credential {
-            guard credential == found.password.map(Self.passwordDigest) else { throw .tokenInvalid }
+            guard token.matches(credential, passwordHash: found.password) else { throw .tokenInvalid }
         } else if claims.revision < backend.v3AuthStore.revision {
             // Without the claim, any later change of users or roles may have been a change of this password.
             throw .authRevisionOld
@@ -167,15 +161,10 @@ package final class V3Authorizer {
         caller.identity = found
     }
 
-    /// Identifies a password hash in a signed token. Every new password has a new salt, and so another digest.
-    private static func passwordDigest(_ passwordHash: AuthName) -> String {
-        String(decoding: SimpleToken.digest(passwordHash).prefix(32), as: UTF8.self)
-    }
-
     private static var unixSeconds: Int64 { Int64(Date().timeIntervalSince1970) }
 
     private static func validClaims(of caller: Caller) -> JWTProvider.Claims? {
-        guard case .signed(let claims)? = caller.tokenVerdict, claims.isValid(at: unixSeconds) else { return nil }
+        guard case .signed(let claims)? = caller.bearer?.verdict, claims.isValid(at: unixSeconds) else { return nil }
         return claims
     }
 
@@ -183,20 +172,13 @@ package final class V3Authorizer {
         Caller.Identity(user: user, password: backend.v3AuthStore.user(user)?.password)
     }
 
-    /// Browsers and proxies put `Bearer ` before the token.
-    private static func withoutBearerPrefix(_ token: [UInt8]) -> [UInt8] {
-        let scheme = Array("Bearer ".utf8)
-        return token.starts(with: scheme) ? Array(token.dropFirst(scheme.count)) : token
-    }
-
     /// Whether the caller's token is so recent that this member may not have applied its state yet.
     package func needsCatchUp(for caller: Caller) -> Bool {
-        if caller.token.isEmpty { return false }
         if jwt != nil {
             guard let claims = Self.validClaims(of: caller), claims.credential != nil else { return false }
             return claims.revision > backend.v3AuthStore.revision
         }
-        guard let token = SimpleToken(Self.withoutBearerPrefix(caller.token)) else { return false }
+        guard let token = caller.bearer?.simple else { return false }
         return token.index > backend.appliedIndex && backend.user(ofToken: token.digest) == nil
     }
 
@@ -223,7 +205,7 @@ package final class V3Authorizer {
             // The claims are fixed before the wait, so a password change during it invalidates the token.
             let claims = jwt.provider.makeClaims(
                 String(decoding: user, as: UTF8.self), revision: revision,
-                credential: identity(of: user).password.map(Self.passwordDigest), at: Self.unixSeconds)
+                credential: identity(of: user).password.map(BearerToken.passwordDigest), at: Self.unixSeconds)
             return jwt.sign(claims, for: caller, completion)
         }
         let secret = SimpleToken.random()
@@ -242,31 +224,5 @@ package final class V3Authorizer {
             case .unavailable(let reason): completion(.failure(V3Error(reason)))
             }
         }
-    }
-}
-
-/// A simple token, `random.index` as in etcd. The random part is the secret; a member that has applied the log up to
-/// `index` knows the token.
-struct SimpleToken {
-    let digest: [UInt8]
-    let index: UInt64
-
-    private static let letters = Array("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ")
-    private static let length = 16
-
-    init?(_ token: [UInt8]) {
-        let parts = token.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-        guard parts.count == 2, parts[0].count == Self.length,
-            let index = UInt64(String(decoding: parts[1], as: UTF8.self))
-        else { return nil }
-        digest = Self.digest(Array(parts[0]))
-        self.index = index
-    }
-
-    static func random() -> String { String((0..<length).map { _ in letters[Int.random(in: 0..<letters.count)] }) }
-
-    /// The SHA-256 that the log and the members store instead of the secret. It cannot be used to log in.
-    static func digest(_ secret: [UInt8]) -> [UInt8] {
-        Array(Hex.encoded(SHA256.hash(data: secret)).utf8)
     }
 }

@@ -15,8 +15,9 @@ package final class Caller {
     package let address: [UInt8]
     /// The common name of the verified client certificate; empty if there is none.
     package let commonName: [UInt8]
+    let bearer: BearerToken?
     /// The gRPC `token` metadata or HTTP `Authorization` header as sent; empty if there is none.
-    package let token: [UInt8]
+    package var token: [UInt8] { bearer?.header ?? [] }
     /// Whether the call must fail if this member has no leader (`hasleader`).
     package let requiresLeader: Bool
     /// The `client-api-version` metadata, such as `3.6`, which etcd's Go client sends with every call.
@@ -40,8 +41,6 @@ package final class Caller {
     package var responseCopies = 1
     /// See `MemoryAccount.turn`.
     package var turn: [UInt8] { account?.turn ?? address }
-    /// Whether `token` is a correctly signed JWT; nil until that is known.
-    var tokenVerdict: JWTWorker.Verdict?
 
     package private(set) var isCancelled = false
     private var cancelHandler: (() -> Void)?
@@ -53,10 +52,18 @@ package final class Caller {
     /// Undoes the call's effects if it is cancelled. Runs after the `onCancel` handler.
     package var undoOnCancel: (() -> Void)?
 
-    package init(address: [UInt8], commonName: [UInt8] = [], token: [UInt8] = [], requiresLeader: Bool = false) {
+    package convenience init(
+        address: [UInt8], commonName: [UInt8] = [], token: [UInt8] = [], requiresLeader: Bool = false
+    ) {
+        self.init(
+            address: address, commonName: commonName, bearer: BearerToken(header: token), requiresLeader: requiresLeader
+        )
+    }
+
+    package init(address: [UInt8], commonName: [UInt8], bearer: BearerToken?, requiresLeader: Bool) {
         self.address = address
         self.commonName = commonName
-        self.token = token
+        self.bearer = bearer
         self.requiresLeader = requiresLeader
     }
 
