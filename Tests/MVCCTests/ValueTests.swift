@@ -1,6 +1,7 @@
-import MVCC
 import TestDoubles
 import Testing
+
+@testable import MVCC
 
 /// A table that counts the reads that load values.
 private final class CountingTable: MVCCTable {
@@ -9,6 +10,7 @@ private final class CountingTable: MVCCTable {
     private var table = MemoryMVCCTable()
     private(set) var valueReads = 0
     private(set) var scannedKeys = 0
+    private(set) var counts = 0
 
     func state(of key: [UInt8], at revision: Int64?, withValue: Bool) -> KeyValue? {
         if withValue { valueReads += 1 }
@@ -28,7 +30,8 @@ private final class CountingTable: MVCCTable {
     }
 
     func countSome(in range: KeyRange, at revision: Int64?) -> (count: Int64, rest: [KeyRange]) {
-        table.countSome(in: range, at: revision)
+        counts += 1
+        return table.countSome(in: range, at: revision)
     }
     func put(_ state: KeyValue, over old: KeyValue?) { table.put(state, over: old) }
     func delete(_ old: KeyValue, at revision: Int64) { table.delete(old, at: revision) }
@@ -50,6 +53,22 @@ struct ValueTests {
         _ = try store.read(operation).get()
         _ = try store.apply(.operation(operation)).outcome.get()
         return store.table.valueReads > 0
+    }
+
+    @Test("Only a range with a limit is counted apart from its listing", arguments: [0, 2])
+    func onlyLimitedRangeIsCounted(limit: Int64) throws {
+        var store = MVCCStore(table: CountingTable())
+        for key in ["k1", "k2", "k3"] { _ = store.apply(.operation(.put(key, "value"))) }
+        var request = RangeRequest(KeyRange(prefix: "k"))
+        request.limit = limit
+        var cursor = RangeCursor(request, at: nil)
+        var last = RangeResult()
+        while !cursor.isFinished {
+            var page = RangeLimit(keys: 1)
+            last = cursor.advance(store.table, &page)
+        }
+        #expect(last.count == 3 && last.hasMore == (limit > 0))
+        #expect((store.table.counts > 0) == (limit > 0))
     }
 
     @Test func lastKeyIsFoundWithoutAScan() throws {

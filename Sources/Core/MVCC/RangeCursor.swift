@@ -1,7 +1,7 @@
 /// Reads one range in steps.
 ///
-/// A range in key order is counted, and then listed from one end up to its limit. Any other is scanned once for its
-/// candidates, without values where possible; these are sorted, and then loaded.
+/// A range in key order is listed from one end. If a limit may cut it short, it is counted first. Any other is scanned
+/// once for its candidates, without values where possible; these are sorted, and then loaded.
 struct RangeCursor {
     private let request: RangeRequest
     private let revision: Int64?
@@ -23,11 +23,12 @@ struct RangeCursor {
         self.revision = request.revision > 0 ? request.revision : revision
         limit = request.limit > 0 ? Int(request.limit) : .max
         guard !request.range.isEmpty else { return }
-        if !isSingleKey, request.isCountOnly || request.isInKeyOrder { uncounted = [request.range] }
+        if !isSingleKey, request.isCountOnly || request.isInKeyOrder && hasLimit { uncounted = [request.range] }
         if isSingleKey || !request.isCountOnly { unscanned = request.range }
     }
 
     private var isSingleKey: Bool { request.range.end == .single }
+    private var hasLimit: Bool { request.limit > 0 }
     /// The size of the keys at which the cursor continues.
     var positionBytes: Int { uncounted.reduce(unscanned?.bytes ?? 0) { $0 + $1.bytes } }
     var isFinished: Bool { uncounted.isEmpty && unscanned == nil && candidates.isEmpty }
@@ -80,17 +81,19 @@ struct RangeCursor {
         matches = Int(count)
         let wanted = limit - returnedKeys
         var states = KeyValueList()
-        var expected = RangeLimit(keys: min(wanted, matches - returnedKeys, page.keys), bytes: page.bytes)
-        func add(_ state: BorrowedKeyValue) -> Bool {
-            expected.subtract(state)
-            page.subtract(state)
-            states.append(state, followedBy: expected)
+        var expected =
+            hasLimit ? RangeLimit(keys: min(wanted, matches - returnedKeys, page.keys), bytes: page.bytes) : .page
+        let isDescending = request.order == .descending
+        unscanned = nil
+        if range.isEmpty { return states }
+        // Not a local function, whose captures would be checked for exclusivity at each key.
+        unscanned = try view.scan(range, at: revision, isDescending: isDescending, withValues: !request.isKeysOnly) {
+            expected.subtract($0)
+            page.subtract($0)
+            states.append($0, followedBy: expected)
             return states.count < wanted && !page.isExhausted
         }
-        let isDescending = request.order == .descending
-        unscanned =
-            range.isEmpty
-            ? nil : try view.scan(range, at: revision, isDescending: isDescending, withValues: !request.isKeysOnly, add)
+        if !hasLimit { count += Int64(states.count) }
         if states.count == wanted, let rest = unscanned.take(), matches > limit, let revision {
             view.remember(count: Int64(matches - limit), of: rest, at: revision)
         }
