@@ -47,12 +47,8 @@ enum JSONErrorMessage {
             }
             if byte == UInt8(ascii: ",") || byte == UInt8(ascii: "{") || byte == UInt8(ascii: "[") { name = nil }
             guard byte == UInt8(ascii: "\"") else { continue }
-            let start = index
-            while index < text.count, text[index] != UInt8(ascii: "\"") {
-                index += text[index] == UInt8(ascii: "\\") ? 2 : 1
-            }
-            let token = start..<min(index, text.count)
-            index += 1
+            let token = index..<text.span.endOfJSONString(from: index)
+            index = token.upperBound + 1
             guard let fieldName = name else {
                 name = token
                 continue
@@ -75,13 +71,11 @@ enum JSONErrorMessage {
     private static func end(of text: [UInt8], from start: Int) -> Int {
         var index = start
         var depth = 1
-        var isInString = false
         while index < text.count, depth > 0 {
             switch text[index] {
-            case UInt8(ascii: "\""): isInString.toggle()
-            case UInt8(ascii: "\\") where isInString: index += 1
-            case UInt8(ascii: "{"), UInt8(ascii: "["): depth += isInString ? 0 : 1
-            case UInt8(ascii: "}"), UInt8(ascii: "]"): depth -= isInString ? 0 : 1
+            case UInt8(ascii: "\""): index = text.span.endOfJSONString(from: index + 1)
+            case UInt8(ascii: "{"), UInt8(ascii: "["): depth += 1
+            case UInt8(ascii: "}"), UInt8(ascii: "]"): depth -= 1
             default: break
             }
             index += 1
@@ -90,20 +84,18 @@ enum JSONErrorMessage {
     }
 
     /// Whether the field is a nested message that can contain bytes fields. The contents of unknown fields are skipped.
-    private static func isNestedMessage(_ field: ArraySlice<UInt8>) -> Bool {
-        nestedMessageFields.contains { field.elementsEqual($0.utf8) }
-    }
+    private static func isNestedMessage(_ field: ArraySlice<UInt8>) -> Bool { nestedMessageFields.contains(field) }
 
     private static let nestedMessageFields = [
         "compare", "success", "failure", "request_range", "requestRange", "request_put", "requestPut",
         "request_delete_range",
         "requestDeleteRange",
         "request_txn", "requestTxn", "create_request", "createRequest", "leader", "perm",
-    ]
+    ].map { ArraySlice($0.utf8) }
 
     private static func isBytes(_ field: ArraySlice<UInt8>, _ isNameBytes: Bool) -> Bool {
-        bytesFields.contains { field.elementsEqual($0.utf8) } || isNameBytes && field.elementsEqual("name".utf8)
+        bytesFields.contains(field) || isNameBytes && field.elementsEqual("name".utf8)
     }
 
-    private static let bytesFields = ["key", "value", "range_end", "rangeEnd"]
+    private static let bytesFields = ["key", "value", "range_end", "rangeEnd"].map { ArraySlice($0.utf8) }
 }

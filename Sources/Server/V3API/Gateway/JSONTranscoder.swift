@@ -107,7 +107,6 @@ package enum JSONObjects {
         var start = -1
         var depth = 0
         var index = 0
-        var isInString = false
         while index < text.count {
             let byte = text[index]
             index += 1
@@ -116,9 +115,7 @@ package enum JSONObjects {
                 start = index - 1
             }
             switch byte {
-            case UInt8(ascii: "\""): isInString.toggle()
-            case UInt8(ascii: "\\") where isInString: index += 1
-            case _ where isInString: break
+            case UInt8(ascii: "\""): index = text.endOfJSONString(from: index) + 1
             case UInt8(ascii: "{"), UInt8(ascii: "["): depth += 1
             case UInt8(ascii: "}"), UInt8(ascii: "]"):
                 depth -= 1
@@ -139,19 +136,14 @@ package enum JSONObjects {
         let text = body.readableBytesUInt8Span
         var tokens = 0
         var index = 0
-        var isInString = false
         while index < text.count, tokens <= limit {
             switch text[index] {
-            case UInt8(ascii: "\""): isInString.toggle()
-            case UInt8(ascii: "\\") where isInString: index += 1
+            case UInt8(ascii: "\""): index = text.endOfJSONString(from: index + 1)
             case UInt8(ascii: "{"), UInt8(ascii: "}"), UInt8(ascii: "["), UInt8(ascii: "]"), UInt8(ascii: ","):
-                if !isInString { tokens += 1 }
+                tokens += 1
             default: break
             }
             index += 1
-            if isInString {
-                index = text.skip(from: index) { $0.mask(of: UInt8(ascii: "\"")) | $0.mask(of: UInt8(ascii: "\\")) }
-            }
         }
         return tokens > limit
     }
@@ -226,5 +218,21 @@ extension V3Error {
         line.writeJSONString(code.status.name)
         line.writeStaticString("}}\n")
         return line
+    }
+}
+
+extension Span<UInt8> {
+    /// The offset of the quotation mark that ends the string whose content begins at `start`; `count` if there is none.
+    func endOfJSONString(from start: Int) -> Int {
+        let quote = UInt8(ascii: "\"")
+        let backslash = UInt8(ascii: "\\")
+        var index = start
+        while index < count {
+            index = skip(from: index) { $0.mask(of: quote) | $0.mask(of: backslash) }
+            while index < count, self[index] != quote, self[index] != backslash { index += 1 }
+            if index == count || self[index] == quote { return index }
+            index += 2
+        }
+        return count
     }
 }
