@@ -42,10 +42,9 @@ enum Frame {
         checksum.update(body)
         checksum.update(rest)
         var frame = ByteBufferAllocator().buffer(capacity: headerBytes + body.count + rest.count)
-        frame.writeInteger(UInt32(clamping: body.count + rest.count), endianness: .little)
-        frame.writeInteger(checksum.value, endianness: .little)
-        frame.writeBytes(body)
-        frame.writeBytes(rest)
+        frame.writeMultipleIntegers(UInt32(clamping: body.count + rest.count), checksum.value, endianness: .little)
+        frame.writeBytes(body.span.bytes)
+        if !rest.isEmpty { frame.writeBytes(rest.span.bytes) }
         return frame
     }
 

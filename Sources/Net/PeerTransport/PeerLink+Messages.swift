@@ -57,7 +57,6 @@ extension PeerLink {
         }
         isPumping = false
         guard let open else { return }
-        unsentBytes = open.unsentBytes
         // Send the rest in a later tick, after other work.
         if sendQueue.bytes > 0, open.isWritable { links.needsFlush(self) }
     }
@@ -131,6 +130,7 @@ extension PeerLink {
     func checkAndPing() {
         guard let open else { return }
         let unsent = open.unsentBytes
+        unsentBytes = unsent
         let accepted = open.writtenBytes - unsent
         silentSeconds = hadBacklog && accepted > acceptedAtLastCheck ? 0 : silentSeconds + 1
         acceptedAtLastCheck = accepted

@@ -41,7 +41,8 @@ final class PeerLink: DialedConnectionOwner {
     // Messages: see `PeerLink+Messages`.
     var sendQueue = PeerSendQueue()
     var isPumping = false
-    /// The channel's unsent bytes, as last queried plus later writes.
+    /// The channel's unsent bytes, as last queried plus later writes. A query is slow, so it is made once a second, and
+    /// before a message is dropped.
     var unsentBytes = 0
     /// The size of the queued message that does not count toward `PeerLimits.maxQueueBytes`; 0 if there is none.
     var hugeMessageBytes = 0

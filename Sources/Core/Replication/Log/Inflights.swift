@@ -11,6 +11,19 @@ struct Inflights: Sendable {
         var bytes = 0
         /// The last index of the latest message.
         var lastSent: Index = 0
+
+        mutating func recordSent(upTo end: Index, bytes size: Int) {
+            messages.append((end, size))
+            bytes += size
+            lastSent = end
+        }
+
+        mutating func acknowledge(upTo matched: Index) {
+            while let first = messages.first, first.end <= matched {
+                messages.removeFirst()
+                bytes -= first.bytes
+            }
+        }
     }
 
     private var peers: [MemberID: Peer] = [:]
@@ -39,9 +52,7 @@ struct Inflights: Sendable {
             let last = entries.last
         else { return }
         let bytes = payloads.reduce(0) { $0 + $1.size }
-        peers[raft.to, default: Peer()].messages.append((last.position.index, bytes))
-        peers[raft.to, default: Peer()].bytes += bytes
-        peers[raft.to, default: Peer()].lastSent = last.position.index
+        peers[raft.to, default: Peer()].recordSent(upTo: last.position.index, bytes: bytes)
     }
 
     /// Forgets the messages in flight if the core goes back to an entry that was sent before. A lost probe is neither
@@ -50,12 +61,7 @@ struct Inflights: Sendable {
         if let lastSent = peers[member]?.lastSent, first <= lastSent { reset(member) }
     }
 
-    mutating func acknowledge(upTo matched: Index, by member: MemberID) {
-        while let first = peers[member]?.messages.first, first.end <= matched {
-            peers[member]?.messages.removeFirst()
-            peers[member]?.bytes -= first.bytes
-        }
-    }
+    mutating func acknowledge(upTo matched: Index, by member: MemberID) { peers[member]?.acknowledge(upTo: matched) }
 
     /// Forgets the messages in flight to the member. They may be lost, and are resent if needed.
     mutating func reset(_ member: MemberID) { peers[member] = nil }

@@ -102,6 +102,10 @@ package struct LogCompactionPolicy: Sendable {
 
     private func targetBySize(_ end: Index) -> Index? {
         let entries = end.value - min(compactedIndex.value, end.value)
+        let dueBytes = bytesPerCompaction + max(0, proportionalBytes - retainedBytes)
+        let isTooLarge = sizes.bytes >= min(dueBytes, max(bytesAllowed, LogCompactionPolicy.minBytesPerCompaction))
+        // This runs twice for every event, and the sizes need a search.
+        guard entries >= entriesPerCompaction || isTooLarge || isIdle else { return nil }
         var target = entries > retainedEntries ? Index(end.value - retainedEntries) : compactedIndex
         if let byteTarget = sizes.lastIndex(followedBy: min(retainedBytes, bytesAllowed / 2)) {
             target = max(target, min(byteTarget, end))
@@ -111,10 +115,8 @@ package struct LogCompactionPolicy: Sendable {
         }
         guard target > compactedIndex else { return nil }
         let count = target.value - compactedIndex.value
-        let dueBytes = bytesPerCompaction + max(0, proportionalBytes - retainedBytes)
-        let maxBytes = min(dueBytes, max(bytesAllowed, LogCompactionPolicy.minBytesPerCompaction))
-        return count >= entriesPerCompaction || sizes.bytes >= maxBytes
-            || isIdle && count >= max(1, retainedEntries / 4) ? target : nil
+        return count >= entriesPerCompaction || isTooLarge || isIdle && count >= max(1, retainedEntries / 4)
+            ? target : nil
     }
 
     /// Returns the index to compact to now, or nil if no compaction is due or a member still needs the entries.

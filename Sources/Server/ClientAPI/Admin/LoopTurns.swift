@@ -9,6 +9,8 @@ import ReplicaRuntime
 /// SwiftNIO's own duration of a tick leaves out the socket handlers, and includes the time in which the thread had no
 /// core.
 package final class LoopTurns: NIOEventLoopMetricsDelegate {
+    private typealias Turn = (end: NIODeadline, nanoseconds: Int64)
+
     /// One loop's last reading of its CPU clock. Confined to that loop.
     private final class Reading {
         let loop: String
@@ -21,7 +23,7 @@ package final class LoopTurns: NIOEventLoopMetricsDelegate {
     /// `nonisolated(unsafe)`: each thread sees only its own value.
     private nonisolated(unsafe) let reading = ThreadSpecificVariable<Reading>()
     /// For each loop, the turns within the window that no later one has reached, and therefore the longest first.
-    private let records = NIOLockedValueBox<[String: [(end: NIODeadline, nanoseconds: Int64)]]>([:])
+    private let records = NIOLockedValueBox<[String: [Turn]]>([:])
 
     private static let window = TimeAmount.seconds(60)
     /// Reading the CPU clock is a system call, so turns within this time count as one.
@@ -44,12 +46,12 @@ package final class LoopTurns: NIOEventLoopMetricsDelegate {
     }
 
     func record(_ nanoseconds: Int64, of loop: String, at now: NIODeadline) {
-        records.withLockedValue {
-            var turns = $0.removeValue(forKey: loop) ?? []
-            turns.removeAll { $0.nanoseconds <= nanoseconds || now - $0.end > Self.window }
-            turns.append((now, nanoseconds))
-            $0[loop] = turns
-        }
+        records.withLockedValue { Self.add(nanoseconds, at: now, to: &$0[loop, default: []]) }
+    }
+
+    private static func add(_ nanoseconds: Int64, at now: NIODeadline, to turns: inout [Turn]) {
+        turns.removeAll { $0.nanoseconds <= nanoseconds || now - $0.end > window }
+        turns.append((now, nanoseconds))
     }
 
     func write(into page: inout ByteBuffer) {
