@@ -116,6 +116,16 @@ struct RestoreRuleTests {
         for name in ["replayed", "copied"] { #expect(try DataDirectory(path: scratch(name)).holdSeconds() == 60) }
     }
 
+    @Test func restoreThatOwesItsWaitIsNotBackedUp() throws {
+        try backUp([MemberFixture.payload(.grant(lease: 1, seconds: 60))])
+        try restore("backup", into: "first")
+        let error = #expect(throws: StorageError.self) { try Backup.make(of: scratch("first"), to: scratch("later")) }
+        #expect(error?.description.contains("has yet to wait") == true && !FileOperations.exists(scratch("later")))
+        #expect(try SavedSnapshot(scratch("first") + "/member/snap/db").pendingHoldSeconds == 60)
+        try DataDirectory(path: scratch("first")).setHold(seconds: 0)
+        _ = try Backup.make(of: scratch("first"), to: scratch("later"))
+    }
+
     @Test func hostHasNoLogUntilItHasAgreedAndFinishingCanBeRepeated() throws {
         try backUp([put(1)])
         try restore("backup", into: "a", isAlone: false)

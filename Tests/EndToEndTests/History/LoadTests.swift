@@ -73,6 +73,12 @@ struct LoadTests {
             "etclitectl get / --prefix -w json >file; etclitectl load file", exits: 1, saying: "etclitectl dump")
     }
 
+    @Test(arguments: ["", "\u{feff}\r\n\r\n"])
+    func emptyFileIsNoSuccess(text: String) throws {
+        try write([:], text)
+        try shell.expect("etclitectl load - --yes <file", exits: 1, saying: "standard input is empty")
+    }
+
     @Test func prefixesMoveTheKeysAsInMakeMirror() throws {
         try write(["/config/a": "1", "/other": "2"])
         try shell(

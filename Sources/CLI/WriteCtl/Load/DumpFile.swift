@@ -53,6 +53,7 @@ struct DumpFile {
         var mover: Mover? = space.map { Mover(move, in: $0) }
         var number: Int = 0
         var bytes: UInt64 = 0
+        var isEmpty: Bool = true
         while true {
             number += 1
             let text: [UInt8]
@@ -63,12 +64,17 @@ struct DumpFile {
             let parsed: DumpLine?
             do { parsed = try DumpLine(parsing: text) } catch { throw invalid(number, error.reason) }
             guard let line = parsed else { continue }
+            isEmpty = false
             if mover == nil {
                 self.space = line.space ?? .v3
                 mover = Mover(move, in: self.space)
             }
             try add(line, number: number, as: mover?.destination(of: line.key))
             if line.isDirectory, line.expires, mover?.isWithin(line.key) == true { isBelowTTL = true }
+        }
+        // In `dump | load -`, the shell reports only the status of `load`.
+        if isEmpty {
+            throw CommandError(v3: "\(name) is empty: the dump has failed, or has found no keys. Nothing was written.")
         }
         if plan.count == 0, omitted > 0 {
             throw CommandError(

@@ -2,6 +2,7 @@ import Codec
 import HistoryStore
 import Raft
 import RaftLog
+import StateStore
 import StateTransfer
 import StorageFiles
 
@@ -27,6 +28,7 @@ package enum Backup {
         try requireNotDiverged(directory)
         let source = DirectorySource(awaitingLeaderOf: directory)
         let reader = try source.reader.get()
+        if purpose == .kept { try requireNoPendingHold(reader) }
         let manifest =
             source.freshness.unconfirmedTail == nil
             ? try BackupFile.make(of: reader, to: file, as: purpose, progress: progress)
@@ -54,6 +56,17 @@ package enum Backup {
     package static func inspect(of file: String) throws(StorageError) -> CopyManifest {
         try ReadOnlyOpen.validateBackupFile(file)
         return try BackupFile.verify(file)
+    }
+
+    /// The backup would have neither the leases that a restore has ended nor the wait for their holders, so a cluster
+    /// made from it could grant a lock that is still held.
+    private static func requireNoPendingHold(_ reader: DirectoryReader) throws(StorageError) {
+        guard try reader.directory.holdSeconds() > 0, try reader.stateReader.timeline() == Timeline.unassigned else {
+            return
+        }
+        throw .rejected(
+            "\(reader.directory.path) is restored, and has yet to wait for the holders of the leases that this ended; "
+                + "back it up once it serves clients, or use the source of that restore")
     }
 
     /// A backup does not carry the divergence marker, so a restore would serve the wrong state as healthy.
