@@ -72,7 +72,14 @@ struct CorruptionDetectionTests {
             var corrupted = bytes
             corrupted[position] ^= bit
             try write(corrupted, to: file)
-            let check = try Check.run(sample.path)
+            let result = Result { try Check.run(sample.path) }
+            // The check refuses a file with another application ID, since it may not be ours.
+            if case .failure(let error) = result, (68..<72).contains(position) {
+                #expect("\(error)".contains("its application ID is"), "seed \(seed)")
+                detected += 1
+                continue
+            }
+            let check = try result.get()
             if !check.findings.isEmpty || check.notes != clean.notes {
                 detected += 1
                 // Reading the corrupt directory must not crash either.
