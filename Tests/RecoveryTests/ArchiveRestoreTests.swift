@@ -109,8 +109,6 @@ struct ArchiveRestoreTests {
         let log = ModelLog()
         let archive = try ArchivingMember(scratch("a"), log).archive(to: scratch("archive"))
         _ = try ArchiveRestore(archive).run(as: Restore(name: nil, peerURLs: nil, bump: 100), into: scratch("first"))
-        // As after its first start.
-        try DataDirectory(path: scratch("first")).setHold(seconds: 0)
         _ = try Backup.make(of: scratch("first"), to: scratch("backup"))
         _ = try Restore(name: nil, peerURLs: nil, bump: 50).run(
             scratch("backup"), into: scratch("second"))

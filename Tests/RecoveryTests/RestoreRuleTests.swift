@@ -116,14 +116,25 @@ struct RestoreRuleTests {
         for name in ["replayed", "copied"] { #expect(try DataDirectory(path: scratch(name)).holdSeconds() == 60) }
     }
 
-    @Test func restoreThatOwesItsWaitIsNotBackedUp() throws {
-        try backUp([MemberFixture.payload(.grant(lease: 1, seconds: 60))])
+    @Test func backupOfARestoreThatNeverStartedLeadsToTheSameWait() throws {
+        try backUp([MemberFixture.payload(.grant(lease: 1, seconds: 45)), put(1, lease: 1)])
         try restore("backup", into: "first")
-        let error = #expect(throws: StorageError.self) { try Backup.make(of: scratch("first"), to: scratch("later")) }
-        #expect(error?.description.contains("has yet to wait") == true && !FileOperations.exists(scratch("later")))
-        #expect(try SavedSnapshot(scratch("first") + "/member/snap/db").pendingHoldSeconds == 60)
-        try DataDirectory(path: scratch("first")).setHold(seconds: 0)
-        _ = try Backup.make(of: scratch("first"), to: scratch("later"))
+        #expect(try !Backup.make(of: scratch("first"), to: scratch("later")).doubt.isDoubtful)
+        try restore("later", into: "second", afterSeconds: 1)
+        let second = DataDirectory(path: scratch("second"))
+        #expect(try second.holdSeconds() == 45 && DirectoryReader(second).currentState().seconds(ofLease: 1) == nil)
+    }
+
+    @Test func backupHasTheWritesOfAMemberThatIgnoredTheWait() throws {
+        try backUp([MemberFixture.payload(.grant(lease: 1, seconds: 45))])
+        try restore("backup", into: "first")
+        let directory = DataDirectory(path: scratch("first"))
+        let tail = try DirectoryReader(directory).tail.position
+        let write = LogEntry(index: tail.index.next, term: tail.term.next, payload: put(2))
+        let log = try LogStore(directory.log)
+        try log.write(HardState(term: write.term, commit: write.index), [write])
+        try log.close()
+        #expect(try Backup.make(of: scratch("first"), to: scratch("later")).manifest.applied.index == write.index)
     }
 
     @Test func hostHasNoLogUntilItHasAgreedAndFinishingCanBeRepeated() throws {

@@ -28,12 +28,13 @@ package enum Backup {
         try requireNotDiverged(directory)
         let source = DirectorySource(awaitingLeaderOf: directory)
         let reader = try source.reader.get()
-        if purpose == .kept { try requireNoPendingHold(reader) }
+        let beforeEnding: Index? = try indexBeforeEndedLeases(reader)
         let manifest =
             source.freshness.unconfirmedTail == nil
-            ? try BackupFile.make(of: reader, to: file, as: purpose, progress: progress)
+            ? try BackupFile.make(of: reader, upTo: beforeEnding, to: file, as: purpose, progress: progress)
             : try BackupFile.make(ofStateIn: reader.directory, to: file, as: purpose, progress: progress)
-        let doubt = try Doubt(aboutCopyOf: source, upTo: manifest.applied.index, with: manifest.configuration)
+        let covered: Index = beforeEnding == nil ? manifest.applied.index : reader.committed
+        let doubt = try Doubt(aboutCopyOf: source, upTo: covered, with: manifest.configuration)
         return (manifest, doubt)
     }
 
@@ -58,15 +59,17 @@ package enum Backup {
         return try BackupFile.verify(file)
     }
 
-    /// The backup would have neither the leases that a restore has ended nor the wait for their holders, so a cluster
-    /// made from it could grant a lock that is still held.
-    private static func requireNoPendingHold(_ reader: DirectoryReader) throws(StorageError) {
-        guard try reader.directory.holdSeconds() > 0, try reader.stateReader.timeline() == Timeline.unassigned else {
-            return
-        }
-        throw .rejected(
-            "\(reader.directory.path) is restored, and has yet to wait for the holders of the leases that this ended; "
-                + "back it up once it serves clients, or use the source of that restore")
+    /// Nil unless the directory is restored and has never run, so that its log has only the entries that end the
+    /// `ShortLivedKeys`. A backup cannot carry the wait for their holders. It keeps the keys instead, and its own restore
+    /// ends them and waits.
+    private static func indexBeforeEndedLeases(_ reader: DirectoryReader) throws(StorageError) -> Index? {
+        guard try reader.directory.holdSeconds() > 0 else { return nil }
+        // A member of 1.4 runs without removing the wait. Its writes are in a later term.
+        let applied: LogPosition = try reader.stateReader.state().applied
+        guard try reader.stateReader.timeline() == Timeline.unassigned, reader.log.compactionPoint.position == applied,
+            reader.tail.position.term == applied.term
+        else { return nil }
+        return applied.index
     }
 
     /// A backup does not carry the divergence marker, so a restore would serve the wrong state as healthy.

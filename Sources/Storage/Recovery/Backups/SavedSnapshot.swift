@@ -47,15 +47,12 @@ package struct SavedSnapshot {
         let doubt: Doubt = try Backup.make(of: directory.path, to: self.path, as: .intermediate).doubt
         notices = doubt.notices
         isDoubtful = doubt.isDoubtful
-        pendingHoldSeconds = try directory.holdSeconds()
     }
 
     /// Warnings for the operator.
     package private(set) var notices: [String] = []
     /// Whether the backup of a data directory may lack acknowledged writes.
     package private(set) var isDoubtful: Bool = false
-    /// For `Restore.pendingHoldSeconds`.
-    package private(set) var pendingHoldSeconds: Int64 = 0
 
     /// For the commands that, like etcd's, read a file of etcd without checking its digest.
     ///

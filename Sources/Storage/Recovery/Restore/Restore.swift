@@ -42,7 +42,7 @@ package struct Restore: Sendable {
     /// The time from which v2 TTLs count in a converted or salvaged state, which has none of its own.
     var sourceTime: Int64 = 0
     /// The wait that a source directory still owes to the holders of the leases that its own restore has ended.
-    package var pendingHoldSeconds: Int64 = 0
+    var pendingHoldSeconds: Int64 = 0
 
     package init(name: String?, peerURLs: [String]?, otherMembers: [String: [String]] = [:], bump: UInt64?) {
         self.name = name

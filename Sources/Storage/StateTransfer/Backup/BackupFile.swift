@@ -16,13 +16,17 @@ package enum BackupFile {
     }
 
     /// Makes a backup offline: the stored state, plus the entries that are known to be committed.
+    ///
+    /// - Parameter last: Leaves out the entries after it.
     package static func make(
-        of reader: DirectoryReader, to path: String, as purpose: Purpose = .kept, progress: ProgressReport?
+        of reader: DirectoryReader, upTo last: Index? = nil, to path: String, as purpose: Purpose = .kept,
+        progress: ProgressReport?
     ) throws(StorageError) -> CopyManifest {
         try write(to: path, identity: reader.log.identity, as: purpose) { (partial: String) throws(StorageError) in
             if reader.hasStateDatabase { try StateCopy.make(of: reader.directory, to: partial) }
             _ = try StateCopy.catchUp(
-                partial, with: reader.log, upTo: reader.committed, maxV2Events: reader.maxV2Events, progress: progress)
+                partial, with: reader.log, upTo: min(reader.committed, last ?? reader.committed),
+                maxV2Events: reader.maxV2Events, progress: progress)
         }
     }
 

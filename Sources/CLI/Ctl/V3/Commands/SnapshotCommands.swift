@@ -177,7 +177,6 @@ extension V3 {
             let builder = try DirectoryBuilder(directory)
             invocation.console.startProgress("restoring the snapshot")
             let snapshot = try SavedSnapshot(path, scratchParent: builder.scratch)
-            plan.pendingHoldSeconds = snapshot.pendingHoldSeconds
             let report = try withExtendedLifetime(snapshot) {
                 try plan.run(snapshot.path, with: builder)
             }
