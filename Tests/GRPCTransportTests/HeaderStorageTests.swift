@@ -38,6 +38,23 @@ struct HeaderStorageTests {
         #expect(matches == [[true, true], [false, false], [false, true], [false, false], [false, false]])
     }
 
+    @Test(arguments: [0, 1, 494, 495, 496, 511, 512, 513, 5000])
+    func fieldsAroundTheEndOfTheStorageAreWhole(length: Int) {
+        let fields = [("a", String(repeating: "v", count: length)), ("", ""), ("b", "c")]
+        var block = HeaderBlock()
+        for (name, value) in fields { #expect(append(name, value, to: &block)) }
+        #expect(block.fields.elementsEqual(fields) { $0.name == $1.0 && $0.value == $1.1 })
+    }
+
+    @Test(arguments: ["/etcdserverpb.KV/Put", "/etcdserverpb.KV/Txn", "/etcdserverpb.KV/Pu", "/etcdserverpb.KV/Puts"])
+    func usualPathReplacesOnlyAnEqualOne(path: String) {
+        var block = HeaderBlock()
+        for (name, value) in [(":method", "POST"), (":scheme", "http"), (":path", path)] {
+            _ = append(name, value, to: &block)
+        }
+        #expect(StreamHead(block, usualPath: "/etcdserverpb.KV/Put")?.path == path)
+    }
+
     @Test func outgoingFieldsPointAtTheirText() {
         var texts: [String] = []
         _ = OutgoingHeaders(Self.fields).withPairs { pairs, count in

@@ -13,6 +13,11 @@ struct HeaderBlock {
             bytes.reduce(0, |) < 0x80 ? String(decoding: bytes, as: UTF8.self) : String(escapingNonASCII: bytes)
         }
 
+        func equals(_ other: String) -> Bool {
+            guard let start = bytes.baseAddress, other.utf8.count == bytes.count else { return false }
+            return memcmp(start, other, bytes.count) == 0
+        }
+
         @inline(__always)
         func hasPrefix(_ prefix: StaticString) -> Bool {
             guard let start = bytes.baseAddress, bytes.count >= prefix.utf8CodeUnitCount else { return false }
@@ -33,8 +38,10 @@ struct HeaderBlock {
     var endsStream: Bool = false
     /// The size of the list, in which each field counts 32 bytes more than its text (RFC 7541 §4.1).
     private(set) var listBytes: Int = 0
-    /// For each field its `Lengths`, its name and its value.
+    /// For each field its `Lengths`, its name and its value, in the first `usedBytes`. Appending to an array costs more
+    /// than such a short copy.
     private var storage: [UInt8] = []
+    private var usedBytes: Int = 0
 
     /// Enough for the headers of etcd's clients.
     private static let usualBytes: Int = 512
@@ -46,10 +53,18 @@ struct HeaderBlock {
         let size = listBytes + name.count + value.count + 32
         guard size <= maxListBytes else { return false }
         listBytes = size
-        if storage.isEmpty { storage.reserveCapacity(Self.usualBytes) }
-        withUnsafeBytes(of: Lengths(name: name.count, value: value.count)) { storage.append(contentsOf: $0) }
-        storage.append(contentsOf: name)
-        storage.append(contentsOf: value)
+        let start = usedBytes
+        let nameStart = start + MemoryLayout<Lengths>.size
+        let valueStart = nameStart + name.count
+        usedBytes = valueStart + value.count
+        if usedBytes > storage.count {
+            storage += repeatElement(0, count: max(usedBytes - storage.count, Self.usualBytes))
+        }
+        storage.withUnsafeMutableBytes { bytes in
+            bytes.storeBytes(of: Lengths(name: name.count, value: value.count), toByteOffset: start, as: Lengths.self)
+            UnsafeMutableRawBufferPointer(rebasing: bytes[nameStart...]).copyMemory(from: name)
+            UnsafeMutableRawBufferPointer(rebasing: bytes[valueStart...]).copyMemory(from: value)
+        }
         return true
     }
 
@@ -62,7 +77,7 @@ struct HeaderBlock {
                 defer { offset += count }
                 return UnsafeRawBufferPointer(rebasing: bytes[offset..<offset + count])
             }
-            while offset < bytes.count {
+            while offset < usedBytes {
                 let lengths = take(MemoryLayout<Lengths>.size).loadUnaligned(as: Lengths.self)
                 guard isValid(Text(bytes: take(lengths.name)), Text(bytes: take(lengths.value))) else { return false }
             }

@@ -16,6 +16,8 @@ package final class GRPCServer {
     var firstWindow: Int { budget.maxBytes < 128 << 20 ? 16 << 10 : budget.maxBytes < 256 << 20 ? 32 << 10 : 65_535 }
     /// The writes that full sockets have not accepted.
     var blockedBytes = 0
+    /// The method of the last call, which the next one usually repeats.
+    var lastPath: String = ""
     package var connectionCount: Int { connections.count }
     /// While false, nothing is sent, not even SETTINGS, so that a client with several endpoints picks another member. A
     /// connection with a plain HTTP request, such as a health check, is exempt.

@@ -196,7 +196,7 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
     private func openStream(_ id: StreamID, _ block: HeaderBlock) {
         // After GOAWAY the client knows that later streams were not processed, and retries them elsewhere.
         guard state == .open else { return }
-        let head = StreamHead(block)
+        let head = StreamHead(block, usualPath: server.lastPath)
         defer { if server.exemptPaths != nil { drain() } }
         if let paths = server.exemptPaths {
             exempt()
@@ -219,6 +219,7 @@ final class HTTP2Connection: ChannelDuplexHandler, EvictableConnection {
             let text = "http2Server.operateHeaders parsed a :method field which should be POST"
             return reject(id, .methodNotAllowed, GRPCStatus(.internalError, text))
         }
+        server.lastPath = head.path
         let metadata = CallMetadata(head)
         guard !metadata.hasMalformedTimeout else {
             return reject(id, .badRequest, GRPCStatus(.internalError, "malformed grpc-timeout"))

@@ -10,7 +10,9 @@ struct StreamHead {
     var hasBody: Bool { !block.endsStream }
 
     /// Nil if the request is malformed. As in grpc-go, it needs no `:authority`.
-    init?(_ block: HeaderBlock) {
+    ///
+    /// - Parameter usualPath: Takes the place of an equal path, which spares an allocation and later comparisons.
+    init?(_ block: HeaderBlock, usualPath: String = "") {
         self.block = block
         var hasScheme = false
         var hasAuthority = false
@@ -23,7 +25,7 @@ struct StreamHead {
             switch name {
             case ":method" where method.isEmpty: method = value.string
             case ":scheme" where !hasScheme: hasScheme = !value.bytes.isEmpty
-            case ":path" where path.isEmpty: path = value.string
+            case ":path" where path.isEmpty: path = value.equals(usualPath) ? usualPath : value.string
             case ":authority" where !hasAuthority: hasAuthority = true
             default: return false
             }
