@@ -35,6 +35,11 @@ struct ReplicaHarness {
         return effects
     }
 
+    mutating func growLog(bytes: Int) -> ReplicaEffects {
+        machine.recordLogGrowth(bytes: bytes)
+        return handle(.tick)
+    }
+
     /// Returns an elected leader whose no-op entry is durable.
     static func leader(
         policy: LogCompactionPolicy = LogCompactionPolicy(entriesPerCompaction: 100, compactedIndex: 0, durable: 0)
@@ -114,9 +119,9 @@ struct LogCompactionPolicyTests {
         var harness = ReplicaHarness.leader(policy: Self.policy(entries: 1_000_000, bytes: 1000))
         _ = harness.write(40)
         _ = harness.handle(.stateDurable(41))
-        #expect(harness.handle(.logGrew(bytes: 999)).compactLog == nil)
-        #expect(harness.handle(.logGrew(bytes: 1)).compactLog == 21)
-        #expect(harness.handle(.logGrew(bytes: 999)).compactLog == nil, "the byte count restarts after a compaction")
+        #expect(harness.growLog(bytes: 999).compactLog == nil)
+        #expect(harness.growLog(bytes: 1).compactLog == 21)
+        #expect(harness.growLog(bytes: 999).compactLog == nil, "the byte count restarts after a compaction")
     }
 
     @Test("An idle log is compacted to the retained entries, unless the gain is small or a write ends the idle period")
@@ -131,7 +136,7 @@ struct LogCompactionPolicyTests {
         #expect(harness.handle(.stateDurable(46)).compactLog == nil, "not idle")
         #expect(harness.handle(.stateDurable(46, isIdle: true)).compactLog == 26)
         _ = harness.handle(.stateDurable(46, isIdle: true))
-        _ = harness.handle(.logGrew(bytes: 10))
+        _ = harness.growLog(bytes: 10)
         _ = harness.write(30)
         #expect(harness.handle(.tick).compactLog == nil)
     }
@@ -142,7 +147,7 @@ struct LogCompactionPolicyTests {
             policy: LogCompactionPolicy(entriesPerCompaction: 100_000, compactedIndex: 0, durable: 0))
         for _ in 1...8 {
             _ = harness.write(1)
-            _ = harness.handle(.logGrew(bytes: 1 << 20))
+            _ = harness.growLog(bytes: 1 << 20)
         }
         #expect(harness.handle(.stateDurable(9)).compactLog == nil)
         #expect(harness.handle(.logBytesAllowed(16 << 20)).compactLog == nil)
@@ -154,7 +159,7 @@ struct LogCompactionPolicyTests {
     func logShorterThanRetentionIsNeverCompacted() {
         var harness = ReplicaHarness.leader(policy: Self.policy(bytes: 10, retained: 500))
         _ = harness.write(300)
-        _ = harness.handle(.logGrew(bytes: 1 << 20))
+        _ = harness.growLog(bytes: 1 << 20)
         let effects = harness.handle(.stateDurable(301))
         #expect(effects.compactLog == nil && !effects.makeStateDurable)
     }

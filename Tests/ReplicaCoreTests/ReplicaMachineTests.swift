@@ -57,7 +57,7 @@ struct ReplicaMachineTests {
     @Test("Events that change nothing produce no effects")
     func eventsWithoutChangeHaveNoEffects() {
         var harness = ReplicaHarness.leader()
-        for event: ReplicaEvent in [.proposed([]), .stateDurable(0), .logGrew(bytes: 10), .started] {
+        for event: ReplicaEvent in [.proposed([]), .stateDurable(0), .stateBytes(10), .started] {
             let effects = harness.handle(event)
             #expect(
                 effects.persist.isEmpty && effects.rejected.isEmpty && effects.logEvents.isEmpty

@@ -1,40 +1,56 @@
+// These types are compared many times for each write. Without inlinable operators, other modules would call the generic
+// ones of `Comparable`, through a witness table.
+
 /// A Raft term. It increases with every election and is 0 before the first (thesis §3.3).
+@usableFromInline
 package struct Term: Hashable, Comparable, Sendable, ExpressibleByIntegerLiteral, CustomStringConvertible {
-    package var value: UInt64
+    @usableFromInline package var value: UInt64
 
-    package init(_ value: UInt64) { self.value = value }
-    package init(integerLiteral value: UInt64) { self.value = value }
+    @inlinable package init(_ value: UInt64) { self.value = value }
+    @inlinable package init(integerLiteral value: UInt64) { self.value = value }
 
-    package static func < (left: Term, right: Term) -> Bool { left.value < right.value }
-    package var next: Term { Term(value + 1) }
-    package var description: String { String(value) }
+    @inlinable package static func == (left: Term, right: Term) -> Bool { left.value == right.value }
+    @inlinable package static func < (left: Term, right: Term) -> Bool { left.value < right.value }
+    @inlinable package static func <= (left: Term, right: Term) -> Bool { left.value <= right.value }
+    @inlinable package static func > (left: Term, right: Term) -> Bool { left.value > right.value }
+    @inlinable package static func >= (left: Term, right: Term) -> Bool { left.value >= right.value }
+    @inlinable package var next: Term { Term(value + 1) }
+    @usableFromInline package var description: String { String(value) }
 }
 
 /// A Raft log index. The first entry has index 1, and 0 means "before the first entry". Not the same as the v2 store's
 /// index.
+@usableFromInline
 package struct Index: Hashable, Comparable, Sendable, ExpressibleByIntegerLiteral, CustomStringConvertible {
-    package var value: UInt64
+    @usableFromInline package var value: UInt64
 
-    package init(_ value: UInt64) { self.value = value }
-    package init(integerLiteral value: UInt64) { self.value = value }
+    @inlinable package init(_ value: UInt64) { self.value = value }
+    @inlinable package init(integerLiteral value: UInt64) { self.value = value }
 
-    package static func < (left: Index, right: Index) -> Bool { left.value < right.value }
-    package var next: Index { Index(value + 1) }
-    package var previous: Index { Index(value == 0 ? 0 : value - 1) }
-    package var description: String { String(value) }
+    @inlinable package static func == (left: Index, right: Index) -> Bool { left.value == right.value }
+    @inlinable package static func < (left: Index, right: Index) -> Bool { left.value < right.value }
+    @inlinable package static func <= (left: Index, right: Index) -> Bool { left.value <= right.value }
+    @inlinable package static func > (left: Index, right: Index) -> Bool { left.value > right.value }
+    @inlinable package static func >= (left: Index, right: Index) -> Bool { left.value >= right.value }
+    @inlinable package var next: Index { Index(value + 1) }
+    @inlinable package var previous: Index { Index(value == 0 ? 0 : value - 1) }
+    @usableFromInline package var description: String { String(value) }
 }
 
 /// A member's 64-bit ID, fixed for the lifetime of its data directory. 0 means no member.
+@usableFromInline
 package struct MemberID: Hashable, Comparable, Sendable, CustomStringConvertible {
-    package var value: UInt64
+    @usableFromInline package var value: UInt64
 
-    package init(_ value: UInt64) { self.value = value }
+    @inlinable package init(_ value: UInt64) { self.value = value }
 
-    package static let none = MemberID(0)
-    package static func < (left: MemberID, right: MemberID) -> Bool { left.value < right.value }
+    @inlinable package static var none: MemberID { MemberID(0) }
+    @inlinable package static func == (left: MemberID, right: MemberID) -> Bool { left.value == right.value }
+    @inlinable package static func < (left: MemberID, right: MemberID) -> Bool { left.value < right.value }
+    @inlinable package func hash(into hasher: inout Hasher) { hasher.combine(value) }
 
     /// Lower-case hexadecimal without leading zeros, as etcd prints ids.
-    package var description: String { String(value, radix: 16) }
+    @usableFromInline package var description: String { String(value, radix: 16) }
 
     /// Nil when `hex` is not 1 to 16 hexadecimal digits.
     package init?(hex: String) {

@@ -51,8 +51,6 @@ package enum ReplicaEvent: Sendable {
     /// The state database is durable up to this index, even across a power failure. `isIdle` means that nothing has
     /// changed for a while.
     case stateDurable(Index, isIdle: Bool = false)
-    /// The size of the entries written since the previous `logGrew` event.
-    case logGrew(bytes: Int)
     /// The log size that the free disk space allows has changed. It is initially unlimited.
     case logBytesAllowed(Int)
     /// The entries up to this one are older than the retention, or are to be forgotten.

@@ -32,7 +32,7 @@ extension ReplicaMachine {
     private mutating func append(_ payloads: [EntryPayload], isLocal: Bool, into effects: inout ReplicaEffects) -> Bool
     {
         guard cache.bytes < settings.maxCacheBytes + settings.maxUncommittedBytes else { return false }
-        let changes = [ConfigurationChange?](repeating: nil, count: payloads.count)
+        let changes = payloads.indices.map { _ -> ConfigurationChange? in nil }
         var allowed = alarms.enforce(on: payloads)
         let rejectedBytes = quota.enforce(on: &allowed)
         // The clock that ends a TTL also starts it. That of the member which received the request may be behind.

@@ -114,7 +114,6 @@ package struct ReplicaMachine: Sendable {
         case .stateSound: comparison.recordSoundState()
         case .transferLeadership(let member): step(.transferLeadership(to: member), into: &effects)
         case .stateDurable(let index, let isAtRest): policy.recordStateDurable(upTo: index, isIdle: isAtRest)
-        case .logGrew(let bytes): policy.recordAppend(bytes: bytes, upTo: core.durable)
         case .logBytesAllowed(let bytes): policy.bytesAllowed = bytes
         case .logExpired(let index): policy.expired = max(policy.expired, index)
         case .stateBytes(let bytes): policy.stateBytes = bytes
@@ -133,6 +132,9 @@ package struct ReplicaMachine: Sendable {
     /// Sets the bytes by which the applied state may grow. Call it before each `applied` event, and when the quota
     /// changes.
     package mutating func setQuotaRoom(bytes: Int) { quota.roomBytes = bytes }
+
+    /// Counts the entries of the last `persisted` event towards a compaction, which a later event starts.
+    package mutating func recordLogGrowth(bytes: Int) { policy.recordAppend(bytes: bytes, upTo: core.durable) }
 
     private mutating func updateCachedProperties() {
         isSingleVoter = core.isSingleVoter

@@ -32,7 +32,7 @@ final class WordFile {
             for (position, word) in words.enumerated() { stored[position] = word.littleEndian }
             let bytes: UnsafeRawBufferPointer = UnsafeRawBufferPointer(
                 start: stored.baseAddress, count: 8 * words.count)
-            if let files = FileSystem.simulated { return files.overwrite(path, Array(bytes)) }
+            if descriptor < 0, let files = FileSystem.simulated { return files.overwrite(path, Array(bytes)) }
             let count = open() ? pwrite(descriptor, bytes.baseAddress, bytes.count, 0) : -1
             return count == bytes.count ? 0 : count < 0 ? errno : ENOSPC
         }

@@ -51,4 +51,31 @@ struct ReadViewTests {
         apply(upTo: 3)
         #expect(replica.reads.view.isLinearizable)
     }
+
+    private func changesStamp(_ body: () -> Void) -> Bool {
+        let before = replica.stamp
+        body()
+        return replica.stamp != before
+    }
+
+    @Test func writeChangesTheStampOnlyOnceItIsApplied() {
+        #expect(!changesStamp { step(.proposed([Cluster.set(8)])) })
+        #expect(!changesStamp { receive(.appendAccepted(matched: 2), term: 2) })
+        #expect(replica.node.committed == 2)
+        #expect(changesStamp { apply(upTo: 2) })
+    }
+
+    @Test func whatDecidesARequestChangesTheStampAtOnce() {
+        #expect(changesStamp { step(.proposed([MembershipCodec.encode(.remove(MemberID(2)), time: 1, request: 7)])) })
+        #expect(changesStamp { replica.disk.isQuarantined = true })
+        #expect(changesStamp { replica.disk.isOutOfService = true })
+        #expect(changesStamp { replica.disk.mayBeBehindItself = true })
+        #expect(changesStamp { replica.disk.update(.log, .diskFull) })
+        #expect(changesStamp { replica.disk.enter(.stopping) })
+    }
+
+    @Test func newLeaderChangesTheStamp() {
+        #expect(changesStamp { receive(.heartbeat(round: 1, commit: 0), term: 3) })
+        #expect(replica.statistics.leader == 2)
+    }
 }

@@ -16,26 +16,28 @@ final class DiskState {
         case stopping
     }
 
-    private(set) var stage = Stage.running
+    /// Increases with each change that may concern a request.
+    private(set) var version: UInt64 = 0
+    private(set) var stage = Stage.running { didSet { version += 1 } }
     /// Whether the state differs from that of other members (`StateComparison`). A quarantined member serves no data.
-    var isQuarantined: Bool
+    var isQuarantined: Bool { didSet { version += 1 } }
     /// Whether a sign of corruption awaits the check of the state database. A suspect member feeds no backup and no
     /// archive.
     var isSuspect = false
     /// Whether this member has not caught up since it started. It may then lack entries that it had applied and
     /// answered.
-    var mayBeBehindItself = false
+    var mayBeBehindItself = false { didSet { version += 1 } }
     /// Whether this member cannot answer in time, and the others are a quorum that can. It then looks dead to its
     /// clients.
-    var isOutOfService = false
+    var isOutOfService = false { didSet { version += 1 } }
     /// As `RaftCore` was last told.
-    var space = DiskSpace.free
+    var space = DiskSpace.free { didSet { version += 1 } }
     /// The reason why no flush will end soon, if any.
     var flushStall: Unavailable?
     /// The faults that `HealthCheck` has found.
-    var findings = HealthCheck.Findings()
+    var findings = HealthCheck.Findings() { didSet { version += 1 } }
     /// The faults that the threads have reported.
-    private var stalls: [WrittenFile: WriteStall] = [:]
+    private var stalls: [WrittenFile: WriteStall] = [:] { didSet { version += 1 } }
     private var lastLogged: Unavailable?
     private var lastFaultTime = MonotonicTime.zero
     private var nextBallastCheck = MonotonicTime.zero

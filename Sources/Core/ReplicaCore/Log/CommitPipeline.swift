@@ -62,7 +62,7 @@ final class CommitPipeline: ReplicaComponent {
     func handlePersisted(_ ticket: PersistTicket, bytes: Int) {
         raft.step(.persisted(ticket))
         metrics.counters.logBytesWritten &+= UInt64(max(0, bytes))
-        if bytes > 0 { raft.step(.logGrew(bytes: bytes)) }
+        if bytes > 0 { raft.recordLogGrowth(bytes: bytes) }
     }
 
     func compactLog(upTo index: Index) {
@@ -102,7 +102,7 @@ final class CommitPipeline: ReplicaComponent {
             let end = tracker.dispatchTarget(
                 committed: committed, isBacklogged: isBacklogged, isSingleVoter: isSingleVoter)
         else { return }
-        if let entries = raft.machine.entries(after: tracker.dispatched, upTo: end) {
+        if let entries = raft.cachedEntries(after: tracker.dispatched, upTo: end) {
             dispatch(entries)
         } else if let last = tracker.beginRead(upTo: min(end, flushLimit), isSingleVoter: isSingleVoter) {
             assert(last > tracker.dispatched, "the cache keeps every entry until it is durable")

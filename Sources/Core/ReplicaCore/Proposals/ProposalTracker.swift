@@ -86,6 +86,7 @@ struct ProposalTracker {
     // MARK: Admission
 
     /// - Parameter size: The payload size of the command in bytes.
+    @inline(__always)
     func hasCapacity(for size: Int) -> Bool {
         waitList.count < maxPending && (bytes == 0 || bytes + size + Self.overhead <= maxBytes)
     }

@@ -143,7 +143,7 @@ package final class Reads: ReplicaComponent {
         // A result from the scan thread can have another index than the cache, and the file may have changed in
         // between.
         if result.index == keysIndex, case .found(.file(let node)) = result.outcome {
-            v2Cache.withValue { $0.insert(node, at: read.path) }
+            changeCache { $0.insert(node, at: read.path) }
         }
         if let completion = read.completion { work.add(.read(Reply(completion, result, completed(read.timing)))) }
     }
@@ -272,17 +272,22 @@ package final class Reads: ReplicaComponent {
         keysIndex = batch.keysIndex
         revisions = ReadableRevisions(
             current: batch.revisions.current, compacted: batch.revisions.compacted, skipped: revisions.skipped)
-        v2Cache.withValue { $0.apply(batch) }
+        changeCache { $0.apply(batch) }
     }
 
-    /// Frees what the cache has evicted on another thread. That lowered the p99 of PUTs at 64 connections from 12 ms to
-    /// 8.
-    func freeEvicted() { if let evicted = v2Cache.withValue({ $0.takeEvicted() }) { stateQueue.free(evicted) } }
+    /// What the change evicts is freed on another thread. That lowers the p99 of PUTs at 64 connections from 12 ms to 8.
+    private func changeCache(_ change: (inout ReadCache) -> Void) {
+        let evicted = v2Cache.withValue { cache in
+            change(&cache)
+            return cache.takeEvicted()
+        }
+        if let evicted { stateQueue.free(evicted) }
+    }
 
     func handleInstalled(_ state: AppliedState) {
         keysIndex = state.keysIndex
         revisions = ReadableRevisions(state)
-        v2Cache.withValue {
+        changeCache {
             $0.removeAll()
             $0.index = keysIndex
         }

@@ -68,6 +68,16 @@ package final class RaftNode {
     /// See `ReplicaMachine.setQuotaRoom`.
     func setQuotaRoom(bytes: Int) { machine.setQuotaRoom(bytes: bytes) }
 
+    /// See `ReplicaMachine.recordLogGrowth`.
+    func recordLogGrowth(bytes: Int) { machine.recordLogGrowth(bytes: bytes) }
+
+    /// See `ReplicaMachine.entries`.
+    func cachedEntries(after index: Index, upTo: Index) -> [LogEntry]? {
+        // A plain call would first copy the whole machine.
+        func read(_ machine: inout ReplicaMachine) -> [LogEntry]? { machine.entries(after: index, upTo: upTo) }
+        return read(&machine)
+    }
+
     /// Passes one event to the machine and executes its effects. Events that result from them are queued, so that
     /// persist requests stay in order.
     func step(_ event: ReplicaEvent) {

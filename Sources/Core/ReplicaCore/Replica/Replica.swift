@@ -39,6 +39,7 @@ package final class Replica: ReplicaComponent {
     package let statistics: Statistics
     private let archiverFeed: ArchiverFeed
     private var ticker: (any Cancellable)?
+    private var ticks: UInt64 = 0
 
     package init(_ configuration: ReplicaConfiguration, _ stored: StoredReplica, host: ReplicaHost) {
         context = ReplicaContext(configuration, stored, host)
@@ -79,6 +80,12 @@ package final class Replica: ReplicaComponent {
     package func takeTiming() -> RequestTiming? { work.timing.take() }
 
     package var node: RaftNode { raft }
+
+    package var stamp: StateStamp {
+        StateStamp(
+            applied: raft.applied.index, term: raft.term, leader: raft.leader, hasPeers: raft.hasPeers,
+            authVersion: accounts.version, diskVersion: disk.version, ticks: ticks)
+    }
 
     /// Calls `observer` after each update, before its messages are sent to the peers.
     package func observeUpdates(_ observer: @escaping () -> Void) { work.onUpdate = observer }
@@ -143,6 +150,7 @@ package final class Replica: ReplicaComponent {
     }
 
     private func tick(at now: MonotonicTime) {
+        ticks += 1
         health.tick(at: now)
         raft.step(.stateBytes(files.stateBytes))
         clockSteps.stepIfDue()
@@ -202,7 +210,6 @@ package final class Replica: ReplicaComponent {
         for message in messages { work.performWithoutFlush { receive(message) } }
         // Sends what they have queued for the peers.
         work.perform {}
-        reads.freeEvicted()
         assert(brokenInvariant == nil, "replica: \(brokenInvariant ?? "")")
     }
 

@@ -17,6 +17,8 @@ final class ReplicaLinks {
     private let commands: LoopQueue<CommandBatch>
     private let published: PublishedView
     private var view: ReplicaView
+    /// As of the last update.
+    private var stamp: StateStamp?
     private var ends: [LinkEnd] = []
     let readCounts = NIOLockedValueBox(MVCCMetrics())
     private var isFlushScheduled = false
@@ -69,6 +71,8 @@ final class ReplicaLinks {
     /// of a write from another member, so those cannot wait for the end of the tick.
     private func handleUpdate() {
         let replica = service.replica
+        let latest = replica.stamp
+        guard exchange(&stamp, with: latest) != latest else { return }
         if replica.accounts.version != view.authVersion || replica.statistics.leader != view.status.leader
             || view.reads.isLinearizable && replica.node.hasPeers
         {

@@ -153,8 +153,7 @@ struct MVCCWriteBuffer: Sendable {
     /// Adds the new changes to `shared`.
     mutating func share() {
         guard sharedCount < changes.count else { return }
-        let numbers = number(at: sharedCount, after: tombstones.last)...
-        shared.append(zip(numbers, changes[sharedCount...]).lazy.map(SortedChanges.Element.init))
+        shared.append(changes[sharedCount...], from: number(at: sharedCount, after: tombstones.last))
         sharedCount = changes.count
     }
 }

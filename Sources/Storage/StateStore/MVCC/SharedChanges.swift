@@ -9,8 +9,15 @@ final class SharedChanges: Sendable {
 
     private static let fewChanges: Int = 128
 
-    /// - Precondition: The numbers ascend, and are above all earlier ones.
-    func append(_ changes: some Sequence<SortedChanges.Element>) { unsorted.withLock { $0 += changes } }
+    /// - Parameter first: The number of the first change, which is above all earlier ones.
+    func append(_ changes: ArraySlice<MVCCChange>, from first: Int64) {
+        unsorted.withLock { unsorted in
+            for index in changes.indices {
+                let number = first + Int64(index - changes.startIndex)
+                unsorted.append(SortedChanges.Element(number: number, change: changes[index]))
+            }
+        }
+    }
 
     /// All changes so far.
     func sort() -> SortedChanges { sorted.withLock { sort(&$0) } }
