@@ -23,6 +23,7 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     var monotonic = MonotonicTime(1_000_000_000)
     var run: UInt64 = 1000
     var isBacklogged = false
+    var storeBytes: (total: UInt64, inUse: UInt64) = (0, 0)
     var capacityBytes: UInt64?
     var capBytes: UInt64?
     var isExemptFromCap = false
@@ -89,7 +90,6 @@ final class FakeHost: ReplicaTimers, LogQueue, StateQueue, ReplicaFiles, PeerNet
     func install(_ snapshot: SnapshotCopy) {}
     func sampleLogDisk() -> DiskSample { DiskSample() }
 
-    var storeBytes: (total: UInt64, inUse: UInt64) { (0, 0) }
     func apply(_ entries: [LogEntry]) { applied += entries }
     func allowFlush(upTo index: Index) { flushLimit = index }
     func setFlushStall(_ reason: Unavailable?) { flushStall = reason }

@@ -67,11 +67,19 @@ struct ReadViewTests {
 
     @Test func whatDecidesARequestChangesTheStampAtOnce() {
         #expect(changesStamp { step(.proposed([MembershipCodec.encode(.remove(MemberID(2)), time: 1, request: 7)])) })
+        #expect(changesStamp { host.storeBytes.inUse += 1 })
+        #expect(changesStamp { replica.disk.space = .full })
+        #expect(changesStamp { replica.disk.findings.isLagging = true })
         #expect(changesStamp { replica.disk.isQuarantined = true })
         #expect(changesStamp { replica.disk.isOutOfService = true })
         #expect(changesStamp { replica.disk.mayBeBehindItself = true })
         #expect(changesStamp { replica.disk.update(.log, .diskFull) })
         #expect(changesStamp { replica.disk.enter(.stopping) })
+    }
+
+    @Test func appendedMemberChangesTheStamp() {
+        let member = Member(id: MemberID(3), peerURLs: ["http://c:2380"])
+        #expect(changesStamp { step(.proposed([MembershipCodec.encode(.add(member), time: 1, request: 7)])) })
     }
 
     @Test func newLeaderChangesTheStamp() {

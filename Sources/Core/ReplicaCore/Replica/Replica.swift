@@ -83,8 +83,9 @@ package final class Replica: ReplicaComponent {
 
     package var stamp: StateStamp {
         StateStamp(
-            applied: raft.applied.index, term: raft.term, leader: raft.leader, hasPeers: raft.hasPeers,
-            authVersion: accounts.version, diskVersion: disk.version, ticks: ticks)
+            applied: raft.applied.index, term: raft.term, leader: raft.leader, configuration: raft.configuration,
+            bytesInUse: stateQueue.storeBytes.inUse, authVersion: accounts.version, diskVersion: disk.version,
+            ticks: ticks)
     }
 
     /// Calls `observer` after each update, before its messages are sent to the peers.

@@ -9,7 +9,8 @@ package struct StateStamp: Equatable {
     let applied: Index
     let term: Term
     let leader: MemberID
-    let hasPeers: Bool
+    let configuration: Configuration
+    let bytesInUse: UInt64
     let authVersion: UInt64
     let diskVersion: UInt64
     let ticks: UInt64

@@ -5,7 +5,8 @@ import Synchronization
 
 import struct NIOConcurrencyHelpers.NIOLockedValueBox
 
-/// An immutable copy of the replica's state that requests read without waiting.
+/// An immutable copy of the replica's state that requests read without waiting. Whatever decides a request here
+/// must also change the `StateStamp`, or it stays stale until the next tick.
 final class ReplicaView: Sendable {
     /// Increases with each view.
     let number: UInt64
