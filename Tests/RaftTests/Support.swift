@@ -1,7 +1,7 @@
 import Raft
 
 extension MemberID: ExpressibleByIntegerLiteral {
-    package init(integerLiteral value: UInt64) { self.init(value) }
+    @usableFromInline package init(integerLiteral value: UInt64) { self.init(value) }
 }
 
 /// `at(7, in: 3)`: index 7, term 3.
